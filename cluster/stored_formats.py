@@ -60,6 +60,10 @@ def _for_amd64(content: Content) -> Content:
     return {"architecture": "amd64", "replaced_packages": {}, **content}
 
 
+def _without_features(content: Content) -> Content:
+    return {key: value for key, value in content.items() if key != "features"}
+
+
 def _fields_added(content: Content) -> Content:
     """The next format only adds fields, whose defaults apply to older files. Older versions cannot read the fields."""
     return content
@@ -120,6 +124,21 @@ def _with_federation_option(content: Content) -> Content:
     return content | {key: content[key] | {"command": re.sub(*spelling, command)} for key, command in commands.items()}
 
 
+def without_aliases(command: str) -> str:
+    """Return a recorded command line with the options that have replaced the commands of Hanse 0.2.0."""
+    command = re.sub(r" etcd replace( --federation)? (\S+) (\S+)", r" etcd repair\1 \2 --replace=\3", command)
+    command = re.sub(r" etcd restore-on-new-hosts (.*)", r" etcd restore \1 --on-new-hosts", command)
+    return command.replace(" pools scale ", " pools update ")
+
+
+def _commands_without_aliases(content: Content) -> Content:
+    def converted(entry: Content) -> Content:
+        return entry | {key: without_aliases(entry[key]) for key in ("typed", "command") if key in entry}
+
+    runs = {"runs": {kind: converted(run) for kind, run in content["runs"].items()}} if "runs" in content else {}
+    return {key: converted(entry) for key, entry in content.items()} | runs
+
+
 def _as_operation(key: str) -> Migration:
     """Return the migration from a file with one operation to the record of all operations."""
     return lambda content: {key: content}
@@ -132,8 +151,8 @@ OPERATIONS = Format(
     (
         *(_fields_added, _records_with_edits, _as_operation("master_change")),
         *(_fields_added, _fields_added, _with_federation_option),
-        _fields_added,  # provisioner/actions/earlier_runs.py adds the open runs, which come from other files
-        *(_fields_added, _fields_added, _operations_with_kept),
+        _fields_added,  # provisioner/upgrades/from_0_2.py adds the open runs, which come from other files
+        *(_fields_added, _fields_added, _operations_with_kept, _commands_without_aliases),
     ),
 )
 OPERATION_FILES = {
@@ -150,11 +169,11 @@ CLAIMED_VOLUMES = Format("the list of claimed disks")
 JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")
 HOST_FILES = Format("the record of files on a host")
-RELEASES = Format("the releases of a cluster", (_releases_with_checksums, _fields_added))
-RELEASE = Format("a release's metadata", (_for_amd64, _fields_added, _fields_added))
+RELEASES = Format("the releases of a cluster", (_releases_with_checksums, _fields_added, _fields_added))
+RELEASE = Format("a release's metadata", (_for_amd64, _fields_added, _fields_added, _without_features))
 TEMPLATES = Format("a release's templates", (_fields_added, _fields_added))
 """Its number is also the version of the variables that the templates read, which a newer Hanse may have extended."""
-BUNDLE = Format("an exported bundle's metadata", (_with_checksums,))
+BUNDLE = Format("an exported bundle's metadata", (_with_checksums, _fields_added))
 INSTALLED_FILES = Format("the record of files installed on hosts", (_by_host,))
 SHOWN_CERTIFICATES = Format("the certificates that a host renewed", (_by_path,))
 REVOKED_NODES = Format("the list of nodes with revoked certificates")

@@ -21,7 +21,6 @@ The roles read these variables:
   lists that grow with the cluster do not belong in hanse_cluster.
 - hanse_settings: the files and flags that result from the operator's settings; see `inventory.settings.export`.
 - hanse_release: digest of the release under /opt/hanse/releases.
-- hanse_features: the release's features. Only the frozen templates read it.
 - hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
 - hanse_log_files (nodes): name under /etc/kubernetes/log-shipper -> file on the operator's machine.
 - hanse_addons (masters): path under /etc/kubernetes/addons -> file on the operator's machine.

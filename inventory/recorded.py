@@ -101,7 +101,7 @@ class _Wording:
 
     def __init__(self, spec: ClusterSpec) -> None:
         self._directory = spec.settings.directory
-        hardened = hardened_host(HostSpec(name="", address=""), policy_of(spec, is_old_release=False))
+        hardened = hardened_host(HostSpec(name="", address=""), policy_of(spec))
         self._kubelet_defaults = {
             **{name: setting.default for name, setting in KUBELET.items() if setting.default is not None},
             **{name: () for name, setting in KUBELET.items() if setting.kind == "words"},

@@ -24,7 +24,7 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         document: The cluster's inventory with its edits.
         machines: The section `machines`; empty for existing hosts.
     """
-    policy = policy_of(spec, is_old_release=False)
+    policy = policy_of(spec)
     values = {key: value for key, value in document.items() if value is not None and key != "pools"}
     plane = dict(values.get("control_plane", {}), feature_gates=feature_gates_of(spec))
     has_audit_flags = any(flag.startswith("audit-") for flag in spec.settings.extra_args.get("apiserver", {}))

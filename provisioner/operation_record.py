@@ -12,7 +12,6 @@ from enum import StrEnum
 from typing import ClassVar, TypeVar
 
 from cluster.clock import utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.process.atomic_file import remove_durably
 from cluster.stored_formats import OPERATION_FILES, OPERATIONS, Content
 from inventory.field import from_json
@@ -456,8 +455,8 @@ def write_operations(home: ClusterHome, record: OperationRecord) -> None:
         remove_durably(home.operations)
 
 
-@for_releases_until("0.1.0")
 def _replace_separate_files(home: ClusterHome) -> None:
+    """Move the operations from the files of OPERATION_FILES into the record."""
     if separate_files := [path for name in OPERATION_FILES if (path := home.path / name).exists()]:
         _store(home, read_operations(home))  # first, so that no crash loses an operation or brings back an ended one
         for path in separate_files:

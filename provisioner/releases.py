@@ -28,7 +28,7 @@ from provisioner.bundle.archive import content_digest
 from provisioner.bundle.build import builds_of_release, built_bundle, ensure_bundle, ensure_runtime_archive
 from provisioner.bundle.builds import DEBIAN, Builds
 from provisioner.bundle.download import file_sha256
-from provisioner.bundle.files import imported, imported_digests
+from provisioner.bundle.files import imported, imported_digests, require_installable, version_of
 from provisioner.bundle.layers import Report
 from provisioner.bundle.model import Bundle, archive_name
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, ReleaseVersions
@@ -218,7 +218,11 @@ def known_bundle(home: ClusterHome, report: Report, builds: Builds, initial_rele
     """
     recorded = recorded_bundle(home)
     if recorded is None:
-        return find_bundle(home, initial_release, {}) if initial_release else built_bundle(home.cache, builds)
+        if not initial_release:
+            return built_bundle(home.cache, builds)
+        bundle = find_bundle(home, initial_release, {})
+        require_installable(bundle.digest, version_of(bundle))
+        return bundle
     if builds_of_release(home.cache, builds, recorded.digest) is None:
         report(
             f"{home.kind} {home.name} stays on its release {recorded.digest}; "

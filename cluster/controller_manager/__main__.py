@@ -73,18 +73,18 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     )
     parser.add_argument(
         "--cloud",
-        default=os.environ.get("HANSE_CLOUD") or os.environ.get("HANSE_CLOUD_WITH_SECRET", ""),
-        help="the cloud whose controllers run; default $HANSE_CLOUD, or none",
+        default="",
+        help="the cloud whose controllers run, if any",
     )
     parser.add_argument(
         "--cloud-cluster-id",
-        default=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
-        help="the ID that marks the cluster's cloud resources; default $HANSE_CLOUD_CLUSTER_ID",
+        default="",
+        help="the ID that marks the cluster's cloud resources",
     )
     parser.add_argument(
         "--api-virtual-address",
-        default=os.environ.get("HANSE_API_VIRTUAL_ADDRESS", ""),
-        help="the address that the masters share; default $HANSE_API_VIRTUAL_ADDRESS, or none",
+        default="",
+        help="the address that the masters share, if any",
     )
     return parse_flags(parser, argv)
 

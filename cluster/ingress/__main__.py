@@ -36,13 +36,10 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--kubeconfig", required=True)
     parser.add_argument("--hostname-override", default=socket.gethostname(), help="name of this host's Node")
     parser.add_argument("--node-ip", type=address, required=True, help="this node's address")
-    parser.add_argument(
-        "--second-node-ip", default=os.environ.get("HANSE_SECOND_NODE_IP", ""), help="second node IP (dual-stack)"
-    )
+    parser.add_argument("--second-node-ip", default="", help="second node IP (dual-stack)")
     parser.add_argument(
         "--cluster-cidr",
         type=networks,
-        default=os.environ.get("HANSE_CLUSTER_CIDR"),
         help="Pod networks, separated by commas; an ExternalName backend cannot lead to other namespaces' Pods in them",
     )
     parser.add_argument("--http-port", type=port, default=80)

@@ -68,9 +68,9 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--overlay-sources",
         type=read_sources,
-        default=os.environ.get("HANSE_OVERLAY_SOURCES", ANY),
+        default=ANY,
         metavar="any|nodes[,CIDR…]",
-        help="from where VXLAN packets are accepted; default $HANSE_OVERLAY_SOURCES, or any",
+        help="from where VXLAN packets are accepted; default any",
     )
     parser.add_argument(
         "--routed-sources",

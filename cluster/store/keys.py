@@ -5,7 +5,6 @@ Source: Kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go.
 """
 
 from cluster.api.resources import ALL, Resource
-from cluster.earlier_releases import for_releases_until
 
 PREFIX = "/registry/"
 
@@ -49,5 +48,5 @@ def resource_of_prefix(place_name: str) -> tuple[str, str]:
     return plural, group
 
 
-place = for_releases_until("0.1.0")(storage_prefix)
+place = storage_prefix
 """The name of `storage_prefix` in earlier versions, which external programs call."""

@@ -59,7 +59,7 @@ def hardening_variable(host: HostSpec, policy: Policy) -> dict[str, Any]:
     variable: dict[str, Any] = {
         "users": [],
         "directories": [],
-        "units": {f"{name}.service": dict(confinement.OPEN_FILES) for name in _FEW_FILES if policy.raises_file_limits},
+        "units": {f"{name}.service": dict(confinement.OPEN_FILES) for name in _FEW_FILES},
         "unit_mode": "0644",
         "files": [],
         "reserve_ingress_hosts": policy.reserve_ingress_hosts,

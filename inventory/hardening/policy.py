@@ -20,13 +20,10 @@ class Policy:
     profile: Profile = Profile.NONE
     deny_external_ips: bool = False
     reserve_ingress_hosts: bool = False
-    raises_file_limits: bool = False
 
 
-def policy_of(spec: ClusterSpec, *, is_old_release: bool) -> Policy:
-    """Resolve the defaults. The services of a release without its own runtime lack what hardening needs."""
-    if is_old_release:
-        return Policy()
+def policy_of(spec: ClusterSpec) -> Policy:
+    """Return the hardening of a cluster, with its defaults resolved."""
     hardening = spec.hardening
     profile = hardening.profile or Profile.STANDARD
     default = profile is not Profile.NONE
@@ -34,7 +31,6 @@ def policy_of(spec: ClusterSpec, *, is_old_release: bool) -> Policy:
         profile,
         deny_external_ips=default if hardening.deny_external_ips is None else hardening.deny_external_ips,
         reserve_ingress_hosts=default if hardening.reserve_ingress_hosts is None else hardening.reserve_ingress_hosts,
-        raises_file_limits=True,
     )
 
 

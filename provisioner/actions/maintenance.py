@@ -15,10 +15,7 @@ log = logging.getLogger(__name__)
 
 HOLDER = "provision"
 REQUEST_SECONDS, RECEIPT_SECONDS, RENEW_SECONDS = 3.0, 10.0, 30.0
-_HARMLESS = (
-    *("etcd snapshot", "etcd collect", "etcd upload", "etcd recovery-key"),
-    *("machines", "nodes accept-key", "pools", "state"),
-)
+_HARMLESS = ("etcd snapshot", "etcd recovery-key", "machines", "nodes accept-key", "pools", "state")
 """The beginnings of the commands that change a cluster without interrupting it. Every other one is announced."""
 _TAKES_TURN = "os-update"
 """It announces each reboot in its turn. Two members that announced first would each wait for the other."""

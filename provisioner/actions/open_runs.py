@@ -4,10 +4,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cluster.clock import utc_now
-from provisioner.actions.earlier_runs import with_earlier_runs
 from provisioner.invocation import typed_command, typed_inventory
 from provisioner.operation_record import OpenRun, OperationRecord, RunKind, read_operations, write_operations
 from provisioner.state import ClusterHome
+from provisioner.upgrades.from_0_2 import with_earlier_runs
 
 
 def open_record(home: ClusterHome) -> OperationRecord:

@@ -105,7 +105,7 @@ async def reconciling(
             _plan_host_keys(work)
             if secret:
                 step = Step(
-                    lambda: store_secret(work.run, work.record, work.bundle.digest),
+                    lambda: store_secret(work.run, work.record),
                     lambda: has_secret(work.run, work.record),
                 )
                 builder.add(secret, step, phase=secret.id)

@@ -28,7 +28,6 @@ from provisioner.bundle.cached_files import delete_unused, hold
 from provisioner.bundle.debian.lock import LOCK_FILE
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.errors import BundleBuildError
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.layers import Layers, Report, hash_files, hash_of, recipe
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.templates import IN_RELEASE, PLAYBOOKS, templates_in
@@ -131,19 +130,13 @@ def remove_remains(cache: Path) -> None:
         shutil.rmtree(scratch)
 
 
-def release_metadata(
-    digest: str,
-    architecture: Architecture,
-    replaced: dict[str, dict[str, str]],
-    features: Sequence[str] = tuple(ReleaseFeature),
-) -> Content:
+def release_metadata(digest: str, architecture: Architecture, replaced: dict[str, dict[str, str]]) -> Content:
     """Return the content of an archive's release.json. `replaced` has the packages that differ from the lock file."""
     content = {
         "digest": digest,
         "version": VERSION,
         "kubernetes": PATCH_VERSIONS[NEWEST],
         "architecture": architecture,
-        "features": list(features),
         "templates": templates_in(PLAYBOOKS).checksum,
         "replaced_packages": replaced,
     }

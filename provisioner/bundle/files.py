@@ -14,6 +14,7 @@ from typing import IO, Any
 
 from cluster.process.atomic_file import rename_durably
 from cluster.stored_formats import BUNDLE, RELEASE, TEMPLATES, migrate_to_current, parsed, with_version_header
+from cluster.version import PREVIOUS, VERSION, is_too_old
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import add_file, read_members
 from provisioner.bundle.download import file_sha256
@@ -48,12 +49,13 @@ def export_bundle(bundle: Bundle, target: Path) -> None:
 
 
 def import_bundle(source: Path, cache: Path) -> Bundle:
-    """Verify a bundle file and store its archives. Raise InventoryError if it is invalid or damaged."""
+    """Verify a bundle file and store its archives. Raise InventoryError if it is invalid, damaged or too old."""
     directory = cache / "imported"
     directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory, prefix=".importing-") as scratch:
         extracted = _extract(source, Path(scratch))
         (versions, templates), *_ = [_read_metadata(extracted.archive(name), source) for name in extracted.checksums]
+        require_installable(extracted.digest, versions.hanse_version)
         if templates:
             templates.write(templates_file(directory, extracted.digest))
         # The same release may have been imported before for another architecture.
@@ -64,6 +66,25 @@ def import_bundle(source: Path, cache: Path) -> Bundle:
     bundle = Bundle(extracted.digest, directory, checksums, versions)
     record_import(bundle)
     return bundle
+
+
+def version_of(bundle: Bundle) -> str:
+    """Return the version of Hanse that built a release, or "". If its record lacks that, read an archive."""
+    for archive in () if bundle.versions.hanse_version else map(bundle.archive, bundle.architectures):
+        with contextlib.suppress(InventoryError):  # it is damaged, which matters only when a host needs it
+            return _read_metadata(archive, archive)[0].hanse_version
+    return bundle.versions.hanse_version
+
+
+def require_installable(digest: str, version: str) -> None:
+    """Raise InventoryError if a release of this version of Hanse is too old to be installed."""
+    if version and is_too_old(version):
+        raise InventoryError(
+            f"release {digest} is of Hanse {version}",
+            why=f"Hanse {VERSION} installs {PREVIOUS} and later",
+            next_step="Use the installed release, or export a newer one with `provision bundle export FILE`. "
+            "`provision etcd restore` can restore the snapshots of every release on it.",
+        )
 
 
 def record_import(bundle: Bundle) -> None:
@@ -134,7 +155,8 @@ def _read_metadata(archive: Path, source: Path) -> tuple[ReleaseVersions, Templa
             release = migrate_to_current(RELEASE, metadata[_RELEASE], str(source))
             own = metadata.get(_TEMPLATES)
             templates = parsed(TEMPLATES, own, str(source), Templates.from_record) if own else None
-        return versions_in({"kubernetes": release["kubernetes"]}, metadata.get(_PACKAGES, {})), templates
+        named = {"kubernetes": release["kubernetes"], "version": release.get("version", "")}
+        return versions_in(named, metadata.get(_PACKAGES, {})), templates
     except (OSError, tarfile.TarError, ValueError, TypeError, KeyError) as error:
         raise InventoryError(
             f"{source} does not contain a release",

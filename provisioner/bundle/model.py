@@ -6,10 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from cluster.api.versions import NEWEST, PATCH_VERSIONS
+from cluster.version import VERSION
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.versions import ReleaseVersions
 
-_INSTALLED = ReleaseVersions(PATCH_VERSIONS[NEWEST])
+_INSTALLED = ReleaseVersions(PATCH_VERSIONS[NEWEST], hanse_version=VERSION)
 
 
 def archive_name(stem: str, architecture: Architecture) -> str:

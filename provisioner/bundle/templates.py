@@ -1,7 +1,7 @@
 """
 The templates that start a release: the playbook site.yml and its roles. See decision 0029.
 
-A release contains them as one file. Releases that were built without that file share the set in playbooks/frozen.
+A release contains them as one file. Those before Hanse 0.3.0 have none.
 """
 
 import functools
@@ -13,10 +13,10 @@ from pathlib import Path
 
 import playbooks
 from cluster.stored_formats import TEMPLATES, Content
+from cluster.version import version_numbers
 from provisioner.state_files import read_stored, write_stored
 
 PLAYBOOKS = Path(playbooks.__path__[0])
-FROZEN = PLAYBOOKS / "frozen"
 IN_RELEASE = "templates.json"
 
 
@@ -39,8 +39,20 @@ class Templates:
 
 @functools.cache
 def templates_in(directory: Path) -> Templates:
-    """Return the installed templates for `PLAYBOOKS`, and those of the releases that have none for `FROZEN`."""
+    """Return the templates in a directory such as `PLAYBOOKS`."""
     return Templates(_read(directory, "site.yml", "roles/*/*/*", "templates/*"))
+
+
+@functools.cache
+def certificates_only() -> Templates:
+    """Return the templates for a release that has none. They leave every file alone but the certificates and keys."""
+    playbook = (PLAYBOOKS / "certificates.yml").read_text("utf-8")
+    return Templates({"site.yml": playbook, **_read(PLAYBOOKS, "roles/certificates/*/*", "templates/*")})
+
+
+def lacks_templates(version: str) -> bool:
+    """Return whether a release of this version of Hanse has no templates, so that no host can be given its files."""
+    return bool(version) and version_numbers(version) < (0, 3)
 
 
 @functools.cache

@@ -33,6 +33,8 @@ class ReleaseVersions(NamedTuple):
     haproxy: str = ""
     nftables: str = ""
     python: str = ""
+    hanse_version: str = ""
+    """The version of Hanse that built the release."""
 
     def at_most(self, kubernetes: str) -> str:
         """Return this minor version of Kubernetes, or the release's newest one if that is older."""
@@ -49,7 +51,9 @@ UNKNOWN_VERSIONS = ReleaseVersions()
 def versions_in(release: Mapping[str, Any], packages: Mapping[str, str]) -> ReleaseVersions:
     """Read the versions from the content of a release's release.json and packages.json."""
     versions = {component: upstream_version(packages.get(package, "")) for component, package in _PACKAGES.items()}
-    return ReleaseVersions(str(release.get("kubernetes", "")), **versions)
+    return ReleaseVersions(
+        str(release.get("kubernetes", "")), **versions, hanse_version=str(release.get("version", ""))
+    )
 
 
 def minor_of(version: str) -> tuple[int, int]:

@@ -84,8 +84,6 @@ COMMANDS = {
         "provisioner.cli.state:adopt", "Rebuild a lost state from a running cluster's hosts.", _RESTORE
     ),
     "federation": LazyCommand("provisioner.cli.federation:federation"),
-    "report": LazyCommand("provisioner.cli.report:report"),
-    "schema": LazyCommand("provisioner.cli.schema:schema"),
 }
 
 

@@ -6,7 +6,6 @@ from typing import Any
 import click
 
 from cluster.clock import utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from provisioner.actions.certs.federation_gate import JOIN_AGAIN
 from provisioner.actions.certs.rotate import read_host_certificates, renew_certificates
@@ -103,16 +102,6 @@ def _rotate_certificates(name: str, due: bool, dry_run: bool, digest: str, as_js
             f"Renewed {pluralize(count, 'certificate')}." if count else "No certificate is due for renewal.",
             issued=count,
         )
-
-
-@for_releases_until("0.2.0")
-@certs.command(hidden=True)
-@NAME
-@click.option("--remove", is_flag=True, help="Remove the timer.")
-@JSON
-def schedule(**options: Any) -> None:
-    """The same as `rotate --timer`."""
-    _schedule(**options)
 
 
 def _schedule(name: str, remove: bool, as_json: bool) -> None:

@@ -1,6 +1,7 @@
 """The `provision` commands that create, inspect and destroy a cluster. Exit codes are documented in `cli.frame`."""
 
 import dataclasses
+import json
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ import click
 from cluster.clock import utc_now
 from cluster.wording import pluralize
 from inventory.hidden_values import without_secrets
+from inventory.json_schema import inventory_schema
 from inventory.model import LogSettings
 from inventory.yaml_tree import to_yaml
 from provisioner import kubeconfig
@@ -40,7 +42,6 @@ from provisioner.cli.frame import (
     working_on,
 )
 from provisioner.cli.plans import DRY_RUN_PLAN
-from provisioner.cli.schema import schema
 from provisioner.errors import ProvisionError
 from provisioner.preflight.checks import CHECKS, run_offline_checks
 from provisioner.state import ClusterHome
@@ -234,7 +235,7 @@ def preflight(
 
 def _print_schema(context: click.Context, _: click.Parameter, is_given: bool) -> None:
     if is_given:
-        context.invoke(schema)
+        click.echo(json.dumps(inventory_schema(), indent=2))
         context.exit()
 
 

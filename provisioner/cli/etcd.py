@@ -7,7 +7,6 @@ from typing import Any
 import click
 
 from cluster.clock import utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from inventory.model import HostSpec, Role
 from provisioner.actions.cluster.cloud import TRYING_FALLBACK
@@ -26,26 +25,17 @@ from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
 from provisioner.actions.lost_data.restore import restore_lost_claims
 from provisioner.actions.publish_servers import publish_servers
+from provisioner.bundle.templates import lacks_templates
 from provisioner.cli.cloud_options import machine_options
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, NEW_HOSTS, YES, print_json, without_options, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, approval, confirmed, should_execute_plan
 from provisioner.cli.secrets import show_key_usage
-from provisioner.cli.snapshots import (
-    NAME,
-    S3,
-    S3_ENDPOINT,
-    chosen_snapshot,
-    collect,
-    recovery_key,
-    snapshot,
-    snapshots,
-    upload,
-    with_etcd,
-)
+from provisioner.cli.snapshots import NAME, S3, S3_ENDPOINT, chosen_snapshot, recovery_key, snapshot, with_etcd
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.operation_record import Move, Restore, read_operation
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
+from provisioner.upgrades.version_check import known_version
 
 
 @click.group()
@@ -53,7 +43,7 @@ def etcd() -> None:
     """Manage etcd: health, backup (snapshots) and restore."""
 
 
-for command in (snapshot, snapshots, collect, upload, recovery_key):
+for command in (snapshot, recovery_key):
     etcd.add_command(command)
 
 
@@ -131,9 +121,9 @@ def restore(on_new_hosts: bool, **options: Any) -> None:
     """
     Restore the cluster from a snapshot.
 
-    SNAPSHOT is a file, a name listed by `snapshots`, or s3://BUCKET/PREFIX/NAME. The default is the newest snapshot on
-    this machine or on a host. Everything written after the snapshot is lost. Use --from-data-dir to recover a cluster
-    that has lost quorum.
+    SNAPSHOT is a file, a name listed by `snapshot --list`, or s3://BUCKET/PREFIX/NAME. The default is the newest
+    snapshot on this machine or on a host. Everything written after the snapshot is lost. Use --from-data-dir to recover
+    a cluster that has lost quorum.
 
     With --on-new-hosts, the default is the newest snapshot here or in the off-site copy. Surviving workers keep their
     Pods and volumes. Of the machines that Hanse created, the masters are deleted and re-created, and so are the workers
@@ -181,7 +171,9 @@ def _restore_in_place(
             file = chosen_snapshot(work, snapshot or (earlier.snapshot if earlier else ""), s3_url, s3_endpoint, run)
             loss = f"{file.name}. Everything written after that snapshot is lost"
         run = dataclasses.replace(run, spec=left)
-        bundle = work.finish(run, find_release(run, release)) if release else None
+        bundle = work.finish(run, find_release(run, release))
+        if without and lacks_templates(known_version(run)):
+            work.progress.line("warning: the excluded hosts cannot stop themselves, so keep them off")
         begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
         plan = Restoration(run, file, begun).plan(bundle).plan
         if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
@@ -211,24 +203,6 @@ def _surviving_member(run: Run, survivor: str, without: tuple[str, ...]) -> Host
             next_step="Specify a member that is not excluded with --without.",
         )
     return host
-
-
-@for_releases_until("0.2.0")
-@etcd.command("restore-on-new-hosts", hidden=True)
-@NAME
-@click.argument("snapshot", required=False)
-@_NEW_HOSTS
-@_IMAGE
-@_TYPES
-@S3
-@S3_ENDPOINT
-@DRY_RUN_PLAN
-@YES
-@JSON
-@NEW_HOSTS
-def restore_elsewhere(**options: Any) -> None:
-    """The same as `restore --on-new-hosts`."""
-    _restore_on_new_hosts(**options)
 
 
 def _restore_on_new_hosts(
@@ -289,16 +263,6 @@ def _restore_on_new_hosts(
         work.print_result("\n".join([message, *claims.lines()]), snapshot=str(file), **facts)
 
 
-@for_releases_until("0.2.0")
-@etcd.command(hidden=True)
-@NAME
-@JSON
-@ASK_BECOME_PASS
-def defragment(**options: Any) -> None:
-    """The same as `repair --defragment`."""
-    _defragment(**options)
-
-
 def _defragment(name: str, as_json: bool) -> None:
     with working_on(name, as_json) as work:
         run = with_etcd(work.run())
@@ -339,19 +303,6 @@ def _repair(name: str, dry_run: bool, digest: str, as_json: bool) -> None:
         run = with_etcd(work.run())
         if work.finish(run, repair_etcd(run, approval(digest, dry_run=dry_run, as_json=as_json))):
             work.print_result(f"etcd of {work.home.kind} {name} is writable.")
-
-
-@for_releases_until("0.2.0")
-@etcd.command(hidden=True)
-@NAME
-@click.argument("host")
-@DRY_RUN_PLAN
-@YES
-@JSON
-@ASK_BECOME_PASS
-def replace(**options: Any) -> None:
-    """The same as `repair --replace HOST`."""
-    _replace(**options)
 
 
 def _replace(name: str, host: str, dry_run: bool, digest: str, sure: bool, as_json: bool) -> None:

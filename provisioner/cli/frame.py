@@ -36,6 +36,7 @@ from provisioner.actions.inventory_file import InventoryFile, home_for, read_inv
 from provisioner.actions.maintenance import announced, is_disruptive
 from provisioner.actions.open_runs import end_runs
 from provisioner.actions.team_state import locked_state, refresh_state
+from provisioner.cli.old_clusters import ON_ANY_RELEASE, is_repair
 from provisioner.cli.secret_input import ASK_PASS, secret_in_file, ssh_password
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.invocation import typed_command
@@ -46,7 +47,7 @@ from provisioner.phases.distribution.from_hosts import ReleaseCopier
 from provisioner.phases.offsite.send import send_changed_state
 from provisioner.preflight.run import require_known
 from provisioner.progress import PROMPTING, JsonProgress, LiveProgress, PlainProgress, Progress
-from provisioner.releases import runtime_archive
+from provisioner.releases import read_release_state, runtime_archive
 from provisioner.run import Run
 from provisioner.state import (
     RECONCILE,
@@ -58,6 +59,7 @@ from provisioner.state import (
     with_commands_for,
 )
 from provisioner.transports.login import SshAccess
+from provisioner.upgrades.version_check import require_supported
 
 ResultT = TypeVar("ResultT")
 
@@ -166,6 +168,7 @@ def resolve_home(
         progress.line(message)
     refresh_state(home, progress)
     if connection is not None:
+        check_version(home, progress, connection)
         renew_due_kubeconfig(home, progress, connection)
     return home, file and _resolved(home, file, progress, connection)
 
@@ -384,6 +387,7 @@ def working_on(name: str, as_json: bool, *, changes: bool = True, command: str =
             cluster = read_cluster(home)
             if changes:
                 require_may_start(home, _current_verb(), command, [host.name for host in cluster.spec.hosts])
+            check_version(home, progress, connection)
             renew_due_kubeconfig(home, progress, connection, has_lock=changes)
             applies = changes and not click.get_current_context().params.get("dry_run")
             uploads = applies and cluster.spec.etcd.offsite is not None
@@ -392,6 +396,14 @@ def working_on(name: str, as_json: bool, *, changes: bool = True, command: str =
             if applies:  # it may have found nothing left to do, and executed no plan
                 end_runs(home, command=typed_command() or None)
             work.conclude()
+
+
+def check_version(home: ClusterHome, progress: Progress, connection: ConnectionOptions) -> None:
+    """Raise InventoryError if the cluster must be upgraded before the current command."""
+    verb = _current_verb()
+    if verb not in ON_ANY_RELEASE and home.read_record() and read_release_state(home):
+        run = new_run(home, read_cluster(home), progress, connection)
+        run_to_end(connected(run, require_supported(run, is_repair=is_repair(home, verb))))
 
 
 def update_offsite_copy(home: ClusterHome, progress: Progress, connection: ConnectionOptions) -> None:
@@ -414,7 +426,8 @@ def _current_verb() -> str:
     """Return the current command without the program and `federation`, e.g. `nodes add`."""
     context, words = click.get_current_context(), list[str]()
     while context.parent is not None and context.info_name != FEDERATION:
-        words.insert(0, context.info_name or "")
+        if isinstance(context.parent.command, click.Group):  # otherwise another command has invoked it
+            words.insert(0, context.info_name or "")
         context = context.parent
     return " ".join(words)
 

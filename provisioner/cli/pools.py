@@ -7,7 +7,6 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import combined
-from cluster.earlier_releases import for_releases_until
 from cluster.wording import format_columns, pluralize
 from inventory.load_pools import AUTOSCALING_KEYS, as_declared, pool_from_options
 from inventory.model import Provider
@@ -128,16 +127,6 @@ def add(name: str, pool: str, dry_run: bool, digest: str, as_json: bool, **optio
         return new
 
     _change(name, wanted, dry_run=dry_run, digest=digest, as_json=as_json)
-
-
-@for_releases_until("0.2.0")
-@pools.command(hidden=True)
-@CLUSTER_AND_POOL
-@click.option("--nodes", type=int, required=True, help="Number of nodes; may be 0.")
-@CHANGE_OPTIONS
-def scale(name: str, pool: str, nodes: int, **run_options: Any) -> None:
-    """The same as `update --nodes`."""
-    _change(name, lambda work: _with_options(_existing(work, pool), {"nodes": nodes}), **run_options)
 
 
 @pools.command()

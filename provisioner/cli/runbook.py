@@ -5,7 +5,6 @@ from pathlib import Path
 
 import click
 
-from cluster.earlier_releases import for_releases_until
 from provisioner.cli.frame import JSON, print_json, reported, run_to_end
 from provisioner.errors import InventoryError
 from provisioner.runbooks import library
@@ -17,10 +16,7 @@ def runbook() -> None:
     """List, show and run troubleshooting runbooks."""
 
 
-@for_releases_until("0.2.0")
-@runbook.command("list", hidden=True)
-@JSON
-def list_runbooks(as_json: bool) -> None:
+def _list_runbooks(as_json: bool) -> None:
     """List the name and title of every runbook."""
     names = library.runbook_names()
     width = max(map(len, names)) + 2
@@ -35,11 +31,10 @@ def list_runbooks(as_json: bool) -> None:
 @runbook.command()
 @click.argument("name", required=False)
 @JSON
-@click.pass_context
-def show(context: click.Context, name: str | None, as_json: bool) -> None:
+def show(name: str | None, as_json: bool) -> None:
     """Print a runbook, or without a name, list them all."""
     if name is None:
-        context.invoke(list_runbooks, as_json=as_json)
+        _list_runbooks(as_json)
         return
     if as_json:
         raise click.UsageError("--json applies only to the list")

@@ -2,7 +2,6 @@
 
 import click
 
-from cluster.earlier_releases import for_releases_until
 from cluster.wording import pluralize
 from provisioner.actions.secrets.rotate_key import read_key_usage, rotate_secret_key
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, working_on
@@ -18,16 +17,6 @@ NAME = click.argument("name", default="dev")
 @click.group()
 def secrets() -> None:
     """Rotate the keys that encrypt Secrets at rest."""
-
-
-@for_releases_until("0.3.0")
-@secrets.command(hidden=True)
-@NAME
-@JSON
-@ASK_BECOME_PASS
-def status(name: str, as_json: bool) -> None:
-    """The same as `provision etcd status --encryption`."""
-    show_key_usage(name, as_json)
 
 
 def show_key_usage(name: str, as_json: bool) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from cluster.earlier_releases import for_releases_until
 from cluster.snapshots.keep import snapshots_in
 from cluster.wording import are, pluralize
 from inventory.model import Role
@@ -111,19 +110,6 @@ def _snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool
         work.print_result(message, snapshot=str(taken.path), revision=taken.revision)
 
 
-@for_releases_until("0.3.0")
-@click.command(hidden=True)
-@NAME
-@VERIFY
-@S3
-@S3_ENDPOINT
-@JSON
-@ASK_BECOME_PASS
-def snapshots(**options: Any) -> None:
-    """The same as `snapshot --list`."""
-    _list(**options)
-
-
 def _list(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, changes=verify) as work:
@@ -150,19 +136,6 @@ def _list(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool)
             raise click.exceptions.Exit(1)
 
 
-@for_releases_until("0.2.0")
-@click.command(hidden=True)
-@NAME
-@KEEP
-@S3
-@S3_ENDPOINT
-@JSON
-@ASK_BECOME_PASS
-def collect(**options: Any) -> None:
-    """The same as `snapshot --collect`."""
-    _collect(**options)
-
-
 def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool) -> None:
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json) as work:
@@ -175,16 +148,6 @@ def _collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool)
         work.print_result(message, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
         if done.wrong:
             raise click.exceptions.Exit(1)
-
-
-@for_releases_until("0.2.0")
-@click.command(hidden=True)
-@NAME
-@JSON
-@ASK_BECOME_PASS
-def upload(**options: Any) -> None:
-    """The same as `snapshot --offsite`."""
-    _upload(**options)
 
 
 def _upload(name: str, as_json: bool) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from cluster.cli_support.upgrade_options import IGNORE_REMOVED_APIS, KUBERNETES
-from cluster.earlier_releases import for_releases_until
+from cluster.version import is_too_old
 from inventory.load import load_cluster
 from inventory.model import ComponentBuild
 from provisioner.actions.host_names import with_addresses
@@ -22,7 +22,7 @@ from provisioner.background import in_background
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.build import builds_of_release, ensure_bundle
 from provisioner.bundle.builds import Builds, Pinned
-from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
+from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests, version_of
 from provisioner.bundle.model import Bundle
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
@@ -103,6 +103,7 @@ def upgrade(
             temporary = release not in before
         served = run.spec.kubernetes_version
         target = choose_target(work.home, served, release=release, kubernetes=kubernetes, back=back)
+        target = dataclasses.replace(target, is_implied=not (release or back))
         options = UpgradeOptions(batch, pause_after, back, ignore_removed_apis)
         with _report_state_on_interrupt(run):
             done = work.finish(run, _upgrade(run, target, options, digest, dry_run=dry_run, as_json=as_json))
@@ -148,6 +149,8 @@ async def _upgrade(
     with run.progress.phase("Inspect the current state"):
         await find_releases(run)
         bundle = await in_background(lambda: _target(run, target.release))
+        if target.is_implied and _is_too_old(bundle):
+            bundle = await in_background(lambda: _target(run, ""))  # an earlier version began that upgrade
         prepared = await prepare_upgrade(run, bundle, target.change, options)
     if not should_execute_plan(prepared.plan, digest, dry_run=dry_run, as_json=as_json):
         return None
@@ -156,6 +159,10 @@ async def _upgrade(
     if len(prepared.plan):
         await prepared.execute()
     return prepared
+
+
+def _is_too_old(bundle: Bundle) -> bool:
+    return bool(version := version_of(bundle)) and is_too_old(version)
 
 
 def _target(run: Run, release: str) -> Bundle:
@@ -217,27 +224,16 @@ def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, a
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @click.option("--undo", "release", metavar="RELEASE", help="Delete an imported release. Clusters keep their own copy.")
 @JSON
-@click.pass_context
-def import_(context: click.Context, file: Path | None, release: str | None, as_json: bool) -> None:
+def import_(file: Path | None, release: str | None, as_json: bool) -> None:
     """Verify an exported file and import its release for `upgrade --to`."""
     if (file is None) == (release is None):
         raise click.UsageError("pass either FILE or --undo RELEASE")
-    if file is None:
-        context.invoke(remove, release=release, as_json=as_json)
-        return
     with reported(as_json) as progress:
-        imported = import_bundle(file, home_of("none").cache)
+        cache = home_of("none").cache
+        if file is None:
+            forget_imported(cache, release or "")
+            print_done(progress, as_json, f"Release {release} was deleted from this machine.", release=release)
+            return
+        imported = import_bundle(file, cache)
         text = f"Release {imported.digest} ({imported.versions}) was imported."
         print_done(progress, as_json, text, release=imported.digest, **imported.versions._asdict())
-
-
-@for_releases_until("0.3.0")
-@bundle.command("remove", hidden=True)
-@click.argument("release")
-@JSON
-def remove(release: str, as_json: bool) -> None:
-    """Delete an imported release. Clusters that run it keep their own copy."""
-
-    with reported(as_json) as progress:
-        forget_imported(home_of("none").cache, release)
-        print_done(progress, as_json, f"Release {release} was deleted from this machine.", release=release)

@@ -15,7 +15,6 @@ from cluster.process.systemd import failure_reason
 from cluster.stored_formats import HOST_FILES, migrate_to_current
 from inventory.model import HostSpec, Role
 from inventory.settings.export import bind_mounts
-from provisioner.bundle.features import ReleaseFeature, features_missing_from
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import HostUnfitError
 from provisioner.facts import collect_facts
@@ -147,8 +146,6 @@ class HostFacts:
     """The one in the kubelet's unit. Commands that do not call the provider keep it."""
     releases: Mapping[str, ReleaseVersions] = field(default_factory=dict)
     """The component versions of each unpacked release, by digest."""
-    declared_features: Mapping[str, Sequence[str] | None] = field(default_factory=dict)
-    """The list in the release.json of each unpacked release, by digest. Use `missing_features`."""
     declared_templates: Mapping[str, str] = field(default_factory=dict)
     """The checksum of the templates of each unpacked release, by digest; empty if it has none."""
     files_hash: str = ""
@@ -163,12 +160,6 @@ class HostFacts:
 
     def unit(self, name: str) -> UnitFacts:
         return self.units.get(name, UnitFacts())
-
-    def missing_features(self, release: str) -> frozenset[ReleaseFeature]:
-        """Return the features that a release lacks; none if it is not unpacked on the host yet."""
-        if release not in self.releases:
-            return frozenset()
-        return features_missing_from(self.declared_features.get(release), self.releases[release])
 
 
 FRESH = HostFacts()
@@ -221,7 +212,6 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         "missing_programs": tuple(data["missing_programs"]),
         "etcd_release": data["etcd_release"] or data["release"],
         "releases": {digest: versions_in(*metadata) for digest, metadata in data["releases"].items()},
-        "declared_features": {digest: own.get("features") for digest, (own, _) in data["releases"].items()},
         "declared_templates": {digest: own.get("templates", "") for digest, (own, _) in data["releases"].items()},
         "units": units,
     }

@@ -1,16 +1,14 @@
 """The manifests that masters keep applied: those of enabled features and those supplied by the operator."""
 
 import contextlib
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
 from cluster.data.kinds import MANIFEST
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object
 from inventory.model import ClusterSpec, Role
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.templates import PLAYBOOKS
 from provisioner.phases.operator_files import ADDONS, BUILT_IN, kept_operator_files
 
@@ -25,14 +23,14 @@ disabled, except objects labelled `addonmanager.kubernetes.io/mode: EnsureExists
 """
 
 
-def addon_files(spec: ClusterSpec, kept: Path, missing: Collection[ReleaseFeature] = ()) -> dict[str, Path]:
+def addon_files(spec: ClusterSpec, kept: Path) -> dict[str, Path]:
     """Return path in the masters' addon directory -> local file. `kept` is the directory of the operator's files."""
-    return _built_in(spec, missing) | kept_operator_files(kept, ADDONS)
+    return _built_in(spec) | kept_operator_files(kept, ADDONS)
 
 
-def _built_in(spec: ClusterSpec, missing: Collection[ReleaseFeature] = ()) -> dict[str, Path]:
+def _built_in(spec: ClusterSpec) -> dict[str, Path]:
     files = {f"{BUILT_IN}/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
-    if not spec.federation and ReleaseFeature.BACKUPS not in missing:
+    if not spec.federation:
         files[f"{BUILT_IN}/backups.yaml"] = MANIFEST
     return files
 
@@ -62,12 +60,9 @@ def pending_prunes(
     return lines
 
 
-_FILE_WITHOUT_OBJECTS = for_releases_until("0.1.0")(ManifestError)
-
-
 def _objects(files: Iterable[bytes]) -> dict[AddonKey, Object]:
     objects: dict[AddonKey, Object] = {}
     for text in files:
-        with contextlib.suppress(_FILE_WITHOUT_OBJECTS):
+        with contextlib.suppress(ManifestError):  # Hanse 0.1.0 also stored files without objects
             objects |= {key_of(obj): obj for obj in read_manifests(text)}
     return objects

@@ -22,9 +22,9 @@ from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
 from provisioner.ansible_runs import Ansible, HostResult, raise_failed, start_ansible
 from provisioner.bundle import runtime
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.layers import hash_of
-from provisioner.bundle.templates import project_files
+from provisioner.bundle.templates import certificates_only, project_files
+from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import Batcher
 from provisioner.facts.collect_facts import inputs_in
 from provisioner.facts.host_facts import HostFacts
@@ -35,7 +35,7 @@ from provisioner.phases.offsite.send import send_new_keys
 from provisioner.phases.operator_files import LOGS, kept_operator_files
 from provisioner.phases.revoke_certificates import ensure_revocations
 from provisioner.phases.settings.templates import keep_templates, templates_of
-from provisioner.phases.settings.variables import cgroup_driver, missing_features, settings_digests, settings_of_hosts
+from provisioner.phases.settings.variables import cgroup_driver, settings_digests, settings_of_hosts
 from provisioner.plan import FileChanges
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -64,12 +64,10 @@ def export_inventory(
         if host.address in run.facts_of(host).addresses
     }
     installed_ids = {host.name: known for host in hosts if (known := run.facts_of(host).provider_id)}
-    missing = missing_features(run, release)
-    renews_all = ReleaseFeature.CERTIFICATE_RENEWAL not in missing and run.spec.renews_all_certificates
     context = ExportContext(
         release=release,
         known_hosts=name(run.home.known_hosts),
-        pki={host.name: host_files(host, pki, renews_all=renews_all) for host in hosts},
+        pki={host.name: host_files(host, pki, renews_all=run.spec.renews_all_certificates) for host in hosts},
         interfaces=interfaces,
         interpreters={host.name: _interpreter(run.facts_of(host), release) for host in hosts},
         etcd_releases=run.etcd_releases,
@@ -77,33 +75,32 @@ def export_inventory(
         renewed=[entry.path for entry in CERTIFICATES if entry.path],
         provider_ids={**installed_ids, **run.provider.provider_ids},
         log_files={path: name(file) for path, file in kept_operator_files(run.home.files, LOGS).items()},
-        addons={path: name(file) for path, file in addon_files(run.spec, run.home.files, missing).items()},
+        addons={path: name(file) for path, file in addon_files(run.spec, run.home.files).items()},
         keys={host.ssh.key: name(Path(host.ssh.key).expanduser()) for host in hosts if host.ssh.key},
     )
     inventory = ansible_inventory(run.spec, context, hosts)
-    inventory["all"]["vars"]["hanse_features"] = sorted(set(ReleaseFeature) - missing)
     own_settings = settings_of_hosts(run, hosts, release, name)
     for host in hosts:
         variables = inventory["all"]["hosts"][host.name]
-        variables["hanse_host"] |= _fact_variables(run.facts_of(host), release)
+        variables["hanse_host"] |= _fact_variables(run.facts_of(host))
         variables["hanse_settings"] = own_settings[host.name]
     return inventory
 
 
-def _fact_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
+def _fact_variables(facts: HostFacts) -> dict[str, str | bool]:
     """Return the entries of `hanse_host` that depend on the host's facts. Installing the roles does not change them."""
     return {
         "apparmor": facts.apparmor,
         "own_kernel": facts.own_kernel,
-        "cgroup_driver": cgroup_driver(facts, release),
+        "cgroup_driver": cgroup_driver(facts),
         "resolv_conf": facts.resolv_conf,
         "network_manager": facts.network_manager,
     }
 
 
 def _interpreter(facts: HostFacts, release: str) -> str:
-    """Prefer the release's Python: the one that gathered the facts may be a temporary copy."""
-    if release in facts.releases and ReleaseFeature.RUNTIME not in facts.missing_features(release):
+    """Return the release's Python if the host has it, because the one that gathered the facts may be temporary."""
+    if facts.declared_templates.get(release):  # a release without templates may have no Python either
         return f"{settings.RELEASES}/{release}/{runtime.DIRECTORY}/portable/python3"
     return facts.python_path
 
@@ -155,12 +152,17 @@ async def configure_hosts(
 ) -> Mapping[str, HostResult]:
     """Run the playbook and record the hashes of the installed files. With `check`, change nothing."""
     templates = templates_of(run, release)
+    if templates == certificates_only() and not all(run.facts_of(host).files_hash for host in hosts):
+        raise ProvisionError(
+            f"release {release} cannot be installed on a new host",
+            why="it does not contain the templates of its files",
+            next_step=f"Run `{run.home.command('upgrade')}` first.",
+        )
     if not check:
         keep_templates(run, release, templates)
         ensure_revocations(run.home.pki, utc_now())  # older clusters have no revocation list
         for host in hosts:
             ensure_installable(run.spec, host, run.facts_of(host), run.home.pki, utc_now())
-        _report_missing_renewal(run, release, hosts)
         await asyncio.to_thread(run.home.checkpoint)
         await send_new_keys(run)
     recorded = read_recorded(run.home)
@@ -188,15 +190,6 @@ async def configure_hosts(
         write_recorded(run.home, recorded)
     raise_failed(results)
     return results
-
-
-def _report_missing_renewal(run: Run, release: str, hosts: Sequence[HostSpec]) -> None:
-    is_wanted = run.spec.renews_all_certificates and any(host in hosts for host in run.spec.masters[:1])
-    if is_wanted and ReleaseFeature.CERTIFICATE_RENEWAL in missing_features(run, release):
-        run.progress.line(
-            f"warning: release {release} cannot renew etcd's certificates on the hosts; upgrade, or run "
-            f"`{run.home.command('certs rotate')} --timer install`"
-        )
 
 
 def _is_fresh(facts: HostFacts, *, is_recorded: bool) -> bool:

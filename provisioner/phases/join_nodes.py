@@ -13,7 +13,6 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.pki import vouching
 from cluster.settings import CONTROL_PLANE_LABEL
 from inventory.model import ClusterSpec, HostSpec, PodNetwork, Role
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import (
@@ -41,24 +40,6 @@ INGRESS_FOLDERS = ("/var/lib/hanse/ingress", "/run/hanse-ingress")
 READY_TIMEOUT = 120.0  # seconds from the kubelet's start; it takes a few
 SERVICES = (*NODE_UNITS, *INGRESS_UNITS, BGP_UNIT, NODE_EXPORTER_UNIT)
 """The node services, started where they apply. The log shipper starts after them."""
-
-
-def require_bird(run: Run, release: str) -> None:
-    """
-    Raise ProvisionError if BGP is enabled and a host's current or target release does not support it.
-
-    The BGP settings would make that release's kube-proxy exit, including after rolling back an upgrade.
-    """
-    for host in run.spec.hosts:
-        facts = run.facts_of(host)
-        for digest in {release, facts.release} if host.tells_routes else ():
-            if ReleaseFeature.BGP in facts.missing_features(digest):
-                raise ProvisionError(
-                    f"release {digest} does not support BGP",
-                    why="it predates the inventory field `bgp`",
-                    next_step=f"Remove the field, run `{run.home.command('upgrade')}`, then add it again.",
-                    host=host.name,
-                )
 
 
 async def start_runtime(run: Run) -> None:

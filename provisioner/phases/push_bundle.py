@@ -21,7 +21,6 @@ from provisioner.background import in_background
 from provisioner.bundle import runtime
 from provisioner.bundle.architectures import Architecture, architecture_of, local_architecture
 from provisioner.bundle.archive import unpack_archive
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnfitError
 from provisioner.execution.fan_out import for_each, retry_on_connection_loss
@@ -41,9 +40,6 @@ from provisioner.phases.distribution.relay import Relay
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.releases import scratch_files, with_architectures
 from provisioner.run import Run
-
-_OLD_RELEASE_CHECK = ("/usr/bin/python3", "-c", "import sys; sys.exit(sys.version_info[:2] != (3, 11))")
-"""Releases without a runtime were compiled for the host's Python 3.11."""
 
 MIN_RELAY_HOSTS = 3
 """Fewer hosts unpack the release while it is uploaded, which is faster than storing it first."""
@@ -154,7 +150,6 @@ class ReleaseSender:
             await retry_on_connection_loss(lambda: self._send(host), has_release)
         if digest not in run.facts_of(host).releases:
             await gather_facts(run, [host])
-        await _require_python(run, host, digest)
 
     async def _send(self, host: HostSpec) -> None:
         architecture = _host_architecture(self._run, host)
@@ -220,14 +215,3 @@ def _host_architecture(run: Run, host: HostSpec) -> Architecture:
             host=host.name,
         )
     return architecture
-
-
-async def _require_python(run: Run, host: HostSpec, digest: str) -> None:
-    needs_python = ReleaseFeature.RUNTIME in run.facts_of(host).missing_features(digest)
-    if needs_python and (await run.transport(host).run(_OLD_RELEASE_CHECK)).exit_code != 0:
-        raise HostUnfitError(
-            f"release {digest} cannot run on this host",
-            why="it does not include Python, and needs Debian 12 with python3 installed",
-            next_step=f"Run `{run.home.command('upgrade')}` first. Newer releases run on any systemd host.",
-            host=host.name,
-        )

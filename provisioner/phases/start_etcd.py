@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from cluster import settings
 from cluster.wording import are
 from inventory.model import HostSpec, Role
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import failures_in, for_each
 from provisioner.operations import etcd, etcd_guard, etcd_members
@@ -62,11 +61,6 @@ async def start_etcd(run: Run) -> None:
             await restart_member(run, host)
 
 
-def has_guard(run: Run, host: HostSpec) -> bool:
-    facts = run.facts_of(host)
-    return ReleaseFeature.ETCD_GUARD not in facts.missing_features(facts.release)
-
-
 async def _wait_for_excluded(run: Run, members: Sequence[HostSpec]) -> None:
     """Wait until the hosts that a restore has excluded have rejoined, so that no run starts their earlier store."""
     running = [run.transport(host) for host in members if run.facts_of(host).unit("etcd").active]
@@ -83,11 +77,8 @@ async def _wait_for_excluded(run: Run, members: Sequence[HostSpec]) -> None:
 
     if not (hosts := await excluded()):
         return
-    names = ", ".join(host.name for host in hosts)
-    if all(has_guard(run, host) for host in hosts):
-        run.progress.line(f"waiting for {names} to rejoin etcd")
-        names = await still_pending(pending, REJOIN_TIMEOUT, hosts=running)
-    if names:
+    run.progress.line(f"waiting for {', '.join(host.name for host in hosts)} to rejoin etcd")
+    if names := await still_pending(pending, REJOIN_TIMEOUT, hosts=running):
         raise ProvisionError(
             f"a restore has excluded {names} from etcd",
             why="a host must rejoin without its earlier data",

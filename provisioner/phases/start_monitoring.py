@@ -5,7 +5,6 @@ The node exporter starts and stops with the node services (join_nodes.py).
 """
 
 from inventory.model import HostSpec
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import PROMETHEUS_UNIT
@@ -17,18 +16,6 @@ from provisioner.polling import still_pending
 from provisioner.run import Run
 
 READY_TIMEOUT = 60.0  # seconds; Prometheus loads its stored data first
-
-
-def require_prometheus(run: Run, release: str) -> None:
-    """Raise ProvisionError if monitoring is enabled and the hosts' release predates Prometheus support."""
-    for host in run.spec.hosts:
-        if host.monitors and ReleaseFeature.MONITORING in run.facts_of(host).missing_features(release):
-            raise ProvisionError(
-                f"release {release} has no Prometheus",
-                why="it predates `--monitoring`",
-                next_step=f"Run `{run.home.command('upgrade')}` first, or `{run.home.reconcile_command} "
-                f"--no-monitoring`.",
-            )
 
 
 def monitoring_differs(run: Run) -> bool:

@@ -1,27 +1,11 @@
 """Start a federation's name servers and virtual IP holders, and restart them one host at a time."""
 
 from inventory.model import HostSpec
-from provisioner.bundle.features import ReleaseFeature
-from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import FEDERATION_LATE_UNITS
 from provisioner.operations.units import restart_units, start_units, stop_units
-from provisioner.phases.settings.variables import missing_features
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.run import Run
-
-_IN_EVERY_RELEASE = ("embedded", "rfc2136", "route53")
-
-
-def require_dns_provider(run: Run, release: str) -> None:
-    """Raise InventoryError if the release's controller manager would not start with the zone's provider."""
-    provider = run.spec.federation.served.provider if run.spec.federation else "embedded"
-    if provider not in _IN_EVERY_RELEASE and ReleaseFeature.DNS_PROVIDERS in missing_features(run, release):
-        raise InventoryError(
-            f"release {release} does not support the DNS provider {provider}",
-            why="its controller manager would not start",
-            next_step=f"Run `{run.home.command('upgrade')}` first, or select the previous provider again.",
-        )
 
 
 async def start_name_servers(run: Run) -> None:

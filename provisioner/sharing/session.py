@@ -6,7 +6,6 @@ The caller holds the local lock. Everything here blocks.
 
 import contextlib
 import getpass
-import json
 import os
 import secrets
 import socket
@@ -16,7 +15,6 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from cluster.clock import monotonic, utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
 from provisioner.sharing import archive
@@ -181,7 +179,7 @@ def verified_files(
 ) -> archive.Files:
     """Decrypt a shared state, and check that it is this cluster's and not older than the revision `known`."""
     state = archive.decrypt(stored.archive, key, source)
-    is_replayed = state.revision < known if state.revision else known and _has_older_format(home, state.files)
+    is_replayed = state.revision < known
     if is_replayed or (state.kind, state.name) != (home.kind, home.name):
         raise ProvisionError(
             f"the shared state {source} was replaced",
@@ -189,18 +187,6 @@ def verified_files(
             next_step="Find out who can write to the bucket, and restore the object from the bucket's versions.",
         )
     return state.files
-
-
-@for_releases_until("0.2.0")
-def _has_older_format(home: ClusterHome, files: archive.Files) -> bool:
-    """Detect a replayed state without a revision: its writer cannot have continued from a newer format."""
-    own = home.path / archive.RECORD
-    return own.exists() and _format_of(own.read_bytes()) > _format_of(files[archive.RECORD])
-
-
-@for_releases_until("0.2.0")
-def _format_of(record: bytes) -> int:
-    return int(json.loads(record).get("format", 1))
 
 
 def locked_error(home: ClusterHome, lock: Lock) -> LockedError:

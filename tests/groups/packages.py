@@ -123,6 +123,7 @@ _GROUPS = {
     "provisioner/pools/": "operator-histories pools cloud-pools",
     "provisioner/preflight/": "existing-hosts host-pasts unusual-hosts",
     "provisioner/report/": "quick-provisioner configured-hosts",
+    "provisioner/upgrades/": "quick-provisioner quick-released-upgrade",
     "provisioner/runbooks/": "runbooks",
     "provisioner/sharing/": "quick-provisioner configured-hosts",
     "provisioner/snapshots/": "maintenance offsite",

@@ -4,11 +4,8 @@ import dataclasses
 import json
 import random
 import re
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from cluster.clock import utc_now
 from cluster.host_maintenance.configuration import Configuration
@@ -16,7 +13,6 @@ from inventory.model import FederationSettings
 from inventory.settings_model import MaintenanceWindow
 from inventory.sources.nspawn import local_cluster
 from provisioner.ansible_runs import start_ansible
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.templates import PLAYBOOKS
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.facts.host_facts import HostFacts
@@ -40,8 +36,8 @@ OOM_SCORES = {
 }
 
 
-async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = None) -> dict[str, Any]:
-    """Return the requests to a master, a federation's host and a worker. `features` are those of an old release."""
+async def requests_to_hosts(tmp_path: Path, *, has_templates: bool = True) -> dict[str, Any]:
+    """Return the requests to a master, a federation's host and a worker."""
     federation = local_cluster("fed", 1, "10.89.4.0/24", "/key", federation=FederationSettings(zone="fed.example.com"))
     runs = [run_of(tmp_path / "dev", 1), dataclasses.replace(run_of(tmp_path / "fed", 1), spec=federation)]
     metal = run_of(tmp_path / "metal", 2)
@@ -49,14 +45,12 @@ async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = Non
         metal.spec.settings, maintenance_window=MaintenanceWindow(start="02:00", end="05:00")
     )
     runs.append(dataclasses.replace(metal, spec=dataclasses.replace(metal.spec, settings=settings)))
-    unpacked = {} if features is None else {"r1": UNKNOWN_VERSIONS}
+    unpacked = {} if has_templates else {"r1": UNKNOWN_VERSIONS}
     hosts = {}
     for run in runs:
         issue_certificates(run.spec, run.home.pki, utc_now())
         name = run.spec.hosts[-1].name
-        run.facts[name] = HostFacts(
-            apparmor=True, own_kernel=run is not runs[0], releases=unpacked, declared_features={"r1": features}
-        )
+        run.facts[name] = HostFacts(apparmor=True, own_kernel=run is not runs[0], releases=unpacked)
         exported = export_inventory(run, run.spec.hosts, "r1")["all"]
         (python := tmp_path / name).write_text(RECORDER)
         python.chmod(0o755)
@@ -70,15 +64,11 @@ async def requests_to_hosts(tmp_path: Path, features: Sequence[str] | None = Non
     return {name: json.loads((tmp_path / f"{name}.json").read_text()) for name in hosts}
 
 
-@pytest.mark.parametrize("features", [[], list(ReleaseFeature)], ids=["oldest", "newest"])
-async def test_frozen_templates_work_with_the_variables_of_this_version(tmp_path: Path, features: list[str]) -> None:
-    master, _, worker = (await requests_to_hosts(tmp_path, features)).values()
-
-    units = {unit["name"]: unit["content"] for role in master["roles"] for unit in role.get("units", ())}
-    assert "\nEnvironment=HANSE_ADDONS_DIR=" in units["kube-controller-manager.service"]
-    assert ("LD_LIBRARY_PATH=/opt/hanse/current/lib" in units["containerd.service"]) == (not features)
-    assert ("images import --local " in units["hanse-images.service"]) == bool(features)
-    assert ("etcd-guard.service" in units) == any(role.get("sysctls") for role in worker["roles"]) == bool(features)
+async def test_a_release_without_templates_gets_only_its_certificates(tmp_path: Path) -> None:
+    for request in (await requests_to_hosts(tmp_path, has_templates=False)).values():
+        [role] = request["roles"]
+        assert (role["role"], role["units"], len(role["directories"])) == ("certificates", [], 1)
+        assert "/etc/kubernetes/pki/ca.crt" in request["contents"]
 
 
 async def test_an_inventory_in_other_words_renders_the_same_files(tmp_path, monkeypatch):

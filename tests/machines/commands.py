@@ -4,7 +4,7 @@ Find the commands of `provision` and `federate` that the source of a test runs.
 A command counts if its words are literals in one of these places, and it is not a dry run:
 
     cluster.provision("etcd", "restore", NAME)      a call of a helper in `_HELPERS`
-    pools(site, "scale", "web")                     a call of a helper that is named after a group of commands
+    pools(site, "update", "web")                    a call of a helper that is named after a group of commands
     run([str(BIN / "provision"), "nodes", "add"])   a list that starts with the program
     terminal.run("federate stop prod")              a script that is given to `run`, directly or in a variable
 
@@ -21,10 +21,6 @@ import click
 from federation.cli import federate
 from provisioner.cli import provision
 
-EXEMPT = {
-    "provision certs schedule": "it installs a timer on the machine that runs the tests",
-    "provision federation certs schedule": "it installs such a timer too",
-}
 INDIRECT = {
     "provision federation init": "tests/machines/test_8_federation_hosts.py",  # `federate init --nodes` starts it
     "provision federation stop": "tests/machines/test_8_federation_hosts.py",  # `federate stop` starts it
@@ -35,22 +31,17 @@ IN_A_MEMBER = "tests/soak/test_member_upkeep.py"
 """It runs the commands that change a cluster against a member with a protected application."""
 NOT_IN_A_MEMBER = {
     "it changes no cluster": (
-        "backup list", "certs status", "diagnose", "etcd collect", "etcd recovery-key", "etcd snapshots", "etcd status",
-        "etcd upload", "grafana", "inventory", "kubeconfig", "notify test", "pools list", "preflight", "report",
-        "runbook list", "runbook show", "schema", "secrets status", "status", "ui",
+        "backup list", "certs status", "diagnose", "etcd recovery-key", "etcd status", "grafana", "inventory",
+        "kubeconfig", "notify test", "pools list", "preflight", "runbook show", "status", "ui",
     ),
     "it changes only the operator's machine or a bucket": (
-        "backup delete", "backup rewind", "bundle export", "bundle import", "bundle remove", "certs schedule",
-        "images export-agent", "nodes accept-key", "state attach", "state detach", "state export", "state import",
-        "state recover", "state share", "state unlock",
+        "backup delete", "backup rewind", "bundle export", "bundle import", "images export-agent", "nodes accept-key",
+        "state attach", "state detach", "state export", "state import", "state recover", "state share", "state unlock",
     ),
-    "it is a loss, or it follows one": (
-        "adopt", "backup restore-lost", "destroy", "etcd restore-on-new-hosts", "machines kill", "machines start",
-    ),
+    "it is a loss, or it follows one": ("adopt", "backup restore-lost", "destroy", "machines kill", "machines start"),
     "it stops the application, or replaces its data, on request": ("backup restore", "nodes move-volume"),
-    "it is the earlier name of an option of `etcd repair`": ("etcd defragment", "etcd replace"),
     "it needs a cloud, and does what `nodes add` and `nodes remove` do": (
-        "pools add", "pools autoscale", "pools remove", "pools scale", "pools update",
+        "pools add", "pools autoscale", "pools remove", "pools update",
     ),
     "it changes only a copy in another namespace": ("backup release",),
     "it only runs other commands": ("runbook run",),

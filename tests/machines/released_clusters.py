@@ -15,6 +15,7 @@ from tests.packages import call, installed
 from tests.waiting import eventually
 
 OLD = "released"
+READ_FILE = ("exec", "database", "--", "cat", "/data/file")
 OBJECTS = f"""
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -78,6 +79,17 @@ class OldCluster(Operator):
     def content(self):
         objects = self.get("deployments,statefulsets,pods,services,secrets,pvc")["items"]
         return {obj["metadata"]["uid"]: obj.get("spec") or obj["data"] for obj in objects}
+
+    def require_data(self):
+        eventually(lambda: self.try_kubectl(*READ_FILE).out == "kept\n", "the database has its file")
+        assert self.get("secret", "password")["data"] == {"password": "a2VwdA=="}
+
+    def require_refused(self, version, *arguments):
+        """Run a command that needs the upgrade from this version, and return its error."""
+        done = self.provision(*arguments)
+        assert (done.code, f"runs Hanse {version}" in done.err) == (2, True), done.err + done.out
+        assert f"`provision upgrade {OLD}` first" in done.err
+        return done.err
 
     def must(self, *arguments):
         done = self.provision(*arguments, timeout=900)

@@ -50,7 +50,7 @@ def test_dead_host_is_listed_and_does_not_block_collection(cluster: Operator, tm
 
 
 def test_report_lists_the_steps_of_earlier_runs(cluster: Operator, tmp_path) -> None:
-    done = cluster.provision("report", NAME, "--runs=100", f"--output={tmp_path / 'report.html'}")
+    done = cluster.provision("diagnose", NAME, "--runs=100", f"--output={tmp_path / 'report.html'}")
 
     assert done.code == 0, done.err
     assert "Create machines" in (tmp_path / "report.html").read_text()

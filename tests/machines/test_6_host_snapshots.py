@@ -10,7 +10,7 @@ MEMBERS = (1, 2, 3)
 
 
 def listed(cluster: Operator) -> list[dict[str, Any]]:
-    done = cluster.provision("etcd", "snapshots", NAME, "--json")
+    done = cluster.provision("etcd", "snapshot", NAME, "--list", "--json")
     assert done.code == 0, done.err + done.out
     return [json.loads(line) for line in done.out.splitlines() if '"places"' in line]
 
@@ -35,7 +35,7 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     assert any(f"on {entry['places'][0]}" in status for entry in since[names.index(newest["snapshot"]) :]), status
     on_host(cluster, 1, "systemctl start etcd-snapshot")
 
-    collected = cluster.provision("etcd", "collect", NAME, "--json")
+    collected = cluster.provision("etcd", "snapshot", NAME, "--collect", "--json")
     assert collected.code == 0, collected.err + collected.out
     assert newest["snapshot"] in json.loads(collected.out.splitlines()[-1])["fetched"]
     places = {Path(snapshot["snapshot"]).name: snapshot["places"] for snapshot in listed(cluster)}
@@ -43,7 +43,7 @@ def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> No
     again = cluster.provision("etcd", "snapshot", NAME, "--collect", "--json")
     assert not any("here" in places.get(name, ()) for name in json.loads(again.out.splitlines()[-1])["fetched"])
 
-    verified = cluster.provision("etcd", "snapshots", NAME, "--verify", "--json")
+    verified = cluster.provision("etcd", "snapshot", NAME, "--verify", "--json")
     assert verified.code == 0, verified.err + verified.out
     good = {
         snapshot["snapshot"]

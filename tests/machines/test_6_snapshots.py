@@ -98,7 +98,7 @@ def test_modified_snapshot_is_rejected_before_anything_stops(cluster: Operator) 
 
 
 def test_defragment_frees_space(cluster: Operator) -> None:
-    done = cluster.provision("etcd", "defragment", NAME)
+    done = cluster.provision("etcd", "repair", NAME, "--defragment")
 
     assert done.code == 0, done.err + done.out
     assert cluster.provision("etcd", "status", NAME).code == 0

@@ -11,7 +11,7 @@ from tests.waiting import eventually
 
 
 def test_runbooks_are_listed_and_shown(cluster: Operator) -> None:
-    assert "power_loss" in cluster.provision("runbook", "list").out
+    assert "power_loss" in cluster.provision("runbook", "show").out
     assert "provision " in cluster.provision("runbook", "show", "power_loss").out
 
 
@@ -149,7 +149,7 @@ def test_member_with_corrupt_data_is_replaced(cluster: Operator) -> None:
     cluster.kubectl("create", "configmap", "during-the-damage", "--from-literal=kept=yes")
     assert cluster.provision("etcd", "status", NAME).code == 1
 
-    done = cluster.provision("etcd", "replace", NAME, f"{NAME}-3")
+    done = cluster.provision("etcd", "repair", NAME, "--replace", f"{NAME}-3")
 
     print(f"replaced in {done.seconds:.1f} s")
     assert done.code == 0, done.err + done.out

@@ -92,7 +92,7 @@ def test_lost_master_is_restored_on_another_host(site):
     inventory = yaml.safe_load((site.folder / "cluster.yaml").read_text())
     master, worker = {**MASTER, "name": "n2", "address": site.address(2)}, inventory["hosts"][1]
     path = site.folder / "new.yaml"
-    restore = ("etcd", "restore-on-new-hosts", site.name, f"--inventory={path}", "--accept-new-host-keys")
+    restore = ("etcd", "restore", site.name, "--on-new-hosts", f"--inventory={path}", "--accept-new-host-keys")
 
     path.write_text(yaml.safe_dump({**inventory, "hosts": [master]}))
     assert "To keep a worker" in site.operator.provision(*restore).err

@@ -83,7 +83,7 @@ def test_a_lost_cloud_cluster_is_restored_on_a_new_instance(person: Operator, cl
         cloud.lose_all()
         eventually(hosts.are_off, "the instances have no power", timeout=120)
 
-        must("etcd", "restore-on-new-hosts", NAME)
+        must("etcd", "restore", NAME, "--on-new-hosts")
 
         assert node_names(person, cloud) == {f"{NAME}-1"}
         if LONG:
@@ -256,7 +256,7 @@ def test_cloud_cluster_lifecycle(person, cloud, inventory, tmp_path):
         must("etcd", "snapshot", NAME)
         cloud.lose_all()
         eventually(hosts.are_off, "the instances have no power", timeout=120)
-        must("etcd", "restore-on-new-hosts", NAME)
+        must("etcd", "restore", NAME, "--on-new-hosts")
         assert node_names(person, cloud) == {f"{NAME}-2", f"{NAME}-3"}
 
 

@@ -82,7 +82,7 @@ def test_snapshot_verify_and_restore_work_without_etcdutl(three: Operator) -> No
     assert etcd_versions(three) == [OLDER] * 3
     subprocess.run(kubectl_command(three, "create", "configmap", "kept"), check=True)
     before = json.loads(subprocess.check_output(kubectl_command(three, "get", "configmap", "kept", "-o", "json")))
-    for command in (("snapshot",), ("snapshots", "--verify"), ("restore",)):
+    for command in (("snapshot",), ("snapshot", "--verify"), ("restore",)):
         done = three.provision("etcd", command[0], THREE, *command[1:])
         assert done.code == 0, done.err + done.out
 

@@ -132,7 +132,7 @@ def test_three_hosts_are_restored_from_a_snapshot(three: Federation) -> None:
     kept = three.kubectl("create", "namespace", "in-the-snapshot")
     three.must("etcd", "snapshot", "NAME")
     later = three.kubectl("create", "namespace", "after-the-snapshot")
-    three.must("etcd", "snapshots", "NAME", "--verify")  # exits with 1 if a snapshot is invalid
+    three.must("etcd", "snapshot", "NAME", "--verify")  # exits with 1 if a snapshot is invalid
 
     three.must("etcd", "restore", "NAME")
 

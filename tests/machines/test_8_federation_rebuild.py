@@ -103,7 +103,7 @@ def test_the_bucket_and_the_recovery_key_rebuild_it_and_no_pod_restarts(site, tm
     (tmp_path / "inventory.yaml").write_text(yaml.safe_dump({"etcd": {"offsite": site.offsite}}))
     site.federate("init", f"--inventory={tmp_path / 'inventory.yaml'}")
     site.must("etcd", "recovery-key", "NAME", str(tmp_path / "key"))
-    site.must("etcd", "upload", "NAME")
+    site.must("etcd", "snapshot", "NAME", "--offsite")
     asyncio.run(machine_provider(home, home.read_record()).destroy(print))
     home.remove()
     shutil.rmtree(site.operator.home / "federations" / NAME)
@@ -112,7 +112,7 @@ def test_the_bucket_and_the_recovery_key_rebuild_it_and_no_pod_restarts(site, tm
         monkeypatch.setenv(name, value)
     bucket = (site.offsite["url"], f"--s3-endpoint={site.offsite['endpoint']}")
     site.must("state", "recover", "NAME", *bucket, f"--recovery-key={tmp_path / 'key'}")
-    site.must("etcd", "restore-on-new-hosts", "NAME")
+    site.must("etcd", "restore", "NAME", "--on-new-hosts")
     site.federate("init")
 
     assert site.kubectl("get", "deployment", "web")["metadata"]["uid"] == uid

@@ -113,7 +113,8 @@ def test_bucket_and_recovery_key_restore_the_cluster(owner, people, operator, en
     owner.kubectl("create", "secret", "generic", "late", "--from-literal=word=after the last command")
     # This is all that the timer does.
     on_master(owner, 2, "systemctl start etcd-snapshot; while systemctl list-jobs | grep -q offsite; do sleep 1; done")
-    assert 2 <= owner.provision("etcd", "snapshots", NAME).count("off-site") <= 3  # a timer may be about to prune
+    listed = owner.provision("etcd", "snapshot", NAME, "--list")
+    assert 2 <= listed.count("off-site") <= 3  # a timer may be about to prune
     url, old_location = offsite_settings(folder, endpoint)["url"], status(owner)["offsite"]["location"]
     owner.provision("destroy", NAME, "--purge")
     shutil.rmtree(owner.home)
@@ -127,7 +128,7 @@ def test_bucket_and_recovery_key_restore_the_cluster(owner, people, operator, en
 
     options = f"--s3-endpoint={endpoint}", f"--recovery-key={folder / 'recovery.key'}"
     successor.provision("state", "recover", NAME, url, *options)
-    restore = "etcd", "restore-on-new-hosts", NAME
+    restore = "etcd", "restore", NAME, "--on-new-hosts"
     successor.provision(*restore, f"--plan={successor.provision(*restore, '--dry-run').split()[-1]}")
 
     assert base64.b64decode(successor.get("secret", "late")["data"]["word"]) == b"after the last command"

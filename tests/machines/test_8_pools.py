@@ -102,7 +102,7 @@ def test_a_pool_gets_a_node_and_labels_and_is_removed(site):
     site.must("cluster", NAME, "--nodes=1", "--no-merge")
     pools(site, "add", "web", "--nodes=0", "--label=tier=web")
 
-    assert pools(site, "scale", "web", "--nodes=1")["added"] == ["pooled-web-1"]
+    assert pools(site, "update", "web", "--nodes=1")["added"] == ["pooled-web-1"]
     assert pools(site, "update", "web", "--label=tier=api")["added"] == []
 
     assert members(site, "web")["pooled-web-1"]["metadata"]["labels"]["tier"] == "api"
@@ -137,7 +137,7 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
     )
 
     with Client(balanced, node_port) as client:
-        assert pools(site, "scale", "web", "--nodes=2")["added"] == ["pooled-web-2"]
+        assert pools(site, "update", "web", "--nodes=2")["added"] == ["pooled-web-2"]
 
         change = ["pools", "update", NAME, "web", "--instance-type=large"]
         killing = {**site.env, VARIABLE: "did pooled-web-1/drain=kill"}
@@ -152,7 +152,7 @@ def test_a_pool_is_added_scaled_changed_and_removed_without_losing_a_request(sit
         }
         assert places == {("large", "a"), ("large", "b")}
 
-        assert pools(site, "scale", "web", "--nodes=1")["nodes"] == ["pooled-web-3"]
+        assert pools(site, "update", "web", "--nodes=1")["nodes"] == ["pooled-web-3"]
         pools(site, "add", "next", "--label=tier=web")
         pools(site, "remove", "web")
 
@@ -185,7 +185,7 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     assert "Nothing to do" in site.must("cluster", NAME, "--no-merge").out
 
     before = site.state.read_record()
-    for words in (("remove",), ("scale", "--nodes=0"), ("update", "--image=debian-13")):
+    for words in (("remove",), ("update", "--nodes=0"), ("update", "--image=debian-13")):
         refused = site.provision("pools", words[0], NAME, "db", *words[1:])
         assert (refused.code, "pooled-db-1 has default/data" in refused.err) == (1, True), refused.err
     assert site.state.read_record() == before
@@ -196,7 +196,7 @@ def test_a_declared_pool_keeps_its_data_and_its_disruption_budget(site, tmp_path
     site.kubectl("wait", "--for=condition=Ready", "pod/guarded", "--timeout=110s")
     blocked = site.provision("pools", "remove", NAME, "db", "--drain-timeout=3")
     assert (blocked.code, "default/guarded" in blocked.err) == (1, True), blocked.err
-    assert pools(site, "scale", "db", "--nodes=1")["nodes"] == ["pooled-db-1"]
+    assert pools(site, "update", "db", "--nodes=1")["nodes"] == ["pooled-db-1"]
     assert not members(site, "db")["pooled-db-1"]["spec"].get("unschedulable")
 
     site.kubectl("delete", "pdb/keeper", "pod/guarded", "--wait=false")

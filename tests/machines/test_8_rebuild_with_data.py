@@ -110,7 +110,7 @@ def test_rebuild_restores_the_claims_that_have_backups_and_names_the_others(owne
     newest = back_up(owner, "shop")
     owner.provision("machines", "kill", NAME, f"{NAME}-1")
 
-    rebuilt = result(owner.try_provision("etcd", "restore-on-new-hosts", NAME, "--json"))
+    rebuilt = result(owner.try_provision("etcd", "restore", NAME, "--on-new-hosts", "--json"))
 
     assert rebuilt["lost_claims"] == {"scratch/data-db-0": "no BackupSchedule includes it"}
     assert rebuilt["restored_claims"]["shop/data-db-0"]["name"] == newest

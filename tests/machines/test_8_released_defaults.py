@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 
+from cluster.version import is_too_old
 from tests.machines.conftest import WEB
 from tests.machines.released_clusters import OLD, created_by
 from tests.waiting import eventually
@@ -41,16 +42,22 @@ def containers(cluster):
 
 
 @pytest.mark.timeout(1500)
-@pytest.mark.parametrize(("commit", "version"), [("46a73a25", "0.2.0"), ("bd17b73f", "0.6.0")], ids=["0.2.0", "0.6.0"])
+@pytest.mark.parametrize(("commit", "version"), [("76bce883", "0.4.0"), ("bd17b73f", "0.6.0")], ids=["0.4.0", "0.6.0"])
 def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commit, version, operator, tmp_path):
-    with created_by(commit, operator, tmp_path, "--nodes=2", "--ingress", shares_cache=version == "0.6.0") as cluster:
+    with created_by(commit, operator, tmp_path, "--nodes=2", "--ingress", shares_cache=True) as cluster:
         cluster.kubectl("create", "namespace", "logs")
         cluster.kubectl("create", "-f", "-", stdin=AGENT)
         cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
         running, earlier = containers(cluster), settings_of(cluster)
-        changes = last_event(cluster.must("cluster", OLD, "--dry-run", "--json"))["changes"]
-        # The definitions of Hanse's own kinds come with `provision`, and restart nothing.
-        assert [change for change in changes if not re.search("none differs|/addons/hanse/", change["what"])] == []
+        if is_too_old(version):
+            cluster.require_refused(version, "cluster", OLD, "--dry-run")
+            cluster.must("upgrade", OLD, f"--pause-after={OLD}-1")
+            cluster.must("upgrade", OLD, "--back")
+            assert f"runs Hanse {version}" in cluster.must("status", OLD)
+        else:
+            changes = last_event(cluster.must("cluster", OLD, "--dry-run", "--json"))["changes"]
+            # The definitions of Hanse's own kinds come with `provision`, and restart nothing.
+            assert [each for each in changes if not re.search("none differs|/addons/hanse/", each["what"])] == []
 
         cluster.kubectl("create", "ingress", "web", "--rule=web.test/*=web:80", f"--annotation={MIDDLEWARE}")
         stopped = cluster.provision("upgrade", OLD, timeout=900)
@@ -69,6 +76,7 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         cluster.must("upgrade", OLD)
 
         assert containers(cluster) == running
+        cluster.require_data()
         assert "violates PodSecurity" in cluster.try_kubectl(*PRIVILEGED).err
         assert "Nothing to do" in cluster.must("cluster", OLD, "--no-merge")
         assert "Nothing to do" in cluster.must("upgrade", OLD)
@@ -81,9 +89,12 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         cluster.must("verify", OLD)
 
         running = containers(cluster)
-        cluster.must("upgrade", OLD, "--back")
-        assert (settings_of(cluster), containers(cluster)) == (earlier, running)
-        eventually(lambda: cluster.try_kubectl(*PRIVILEGED).code == 0, "the rollback admits privileged Pods again")
+        if is_too_old(version):
+            assert f"is of Hanse {version}" in cluster.provision("upgrade", OLD, "--back").err
+        else:
+            cluster.must("upgrade", OLD, "--back")
+            assert (settings_of(cluster), containers(cluster)) == (earlier, running)
+            eventually(lambda: cluster.try_kubectl(*PRIVILEGED).code == 0, "the rollback admits privileged Pods again")
 
         cluster.must("destroy", OLD, "--purge")
         cluster.must("cluster", OLD, "--nodes=2", "--ingress", "--no-merge")

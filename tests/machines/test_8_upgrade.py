@@ -128,7 +128,7 @@ def test_release_is_exported_imported_and_removed(operator: Operator, tmp_path: 
     assert (exported.code, imported.code) == (0, 0), exported.err + imported.err
     file.unlink()
     [record] = (offline.home / "cache" / "imported").glob("*.json")
-    assert offline.provision("bundle", "remove", record.stem).code == 0
+    assert offline.provision("bundle", "import", "--undo", record.stem).code == 0
     assert list(record.parent.iterdir()) == []
 
 

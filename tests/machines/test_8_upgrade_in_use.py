@@ -1,4 +1,4 @@
-"""A cluster of 0.2.0 with an admission policy and an autoscaled pool is upgraded and rolled back under load."""
+"""A cluster of 0.6.0 with an admission policy and an autoscaled pool is upgraded and rolled back under load."""
 
 import json
 
@@ -11,7 +11,7 @@ from tests.machines.writes import RetryingWriter
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.waiting import eventually
 
-RELEASED = "46a73a25"
+RELEASED = "bd17b73f"
 INVENTORY = "{node_autoscaler: {scale_down_seconds: 10}, pools: {batch: {max: 2}}}"
 ONE_POD_FOR_EACH_POOL_NODE = f"""
 apiVersion: apps/v1
@@ -53,7 +53,7 @@ def test_upgrade_and_rollback_lose_no_request_and_the_pool_keeps_scaling(operato
     options = ("--nodes=3", "--masters=3", f"--inventory={tmp_path / 'inventory.yaml'}")
     with created_by(RELEASED, operator, tmp_path, *options, shares_cache=True) as cluster:
         cluster.kubectl("create", "-f", "-", stdin=ONE_POD_FOR_EACH_POOL_NODE)
-        scale_pool(cluster, 1)  # under the policy, the autoscaler of 0.2.0 cannot add a node
+        scale_pool(cluster, 1)
         for manifest in POD_RESTRICTIONS["policy"].objects:
             cluster.kubectl("create", "-f", "-", stdin=json.dumps(manifest))
         unlabelled = ("run", "unlabelled", f"--image={WEB}", "--dry-run=server")

@@ -529,7 +529,7 @@ def lose_everything(team: Team) -> Sequence[str]:
         names = [word.rstrip(",") for word in result.events[-1]["why"].split() if ".snapshot" in word]
         team.succeed(*recover, f"--snapshot={max(names, key=lambda name: parsed(Path(name)).revision)}")
     hosts = _new_hosts(team, [_roles(team, host) for host in team.hosts()], without=team.hosts())
-    team.remedy = ["etcd", "restore-on-new-hosts", team.cluster, *hosts]
+    team.remedy = ["etcd", "restore", team.cluster, "--on-new-hosts", *hosts]
     return team.remedy
 
 

@@ -183,7 +183,7 @@ def _write_unfinished_work(home: ClusterHome) -> None:
 
 def _write_releases(home: ClusterHome) -> None:
     releases._write(home, example(releases.ReleaseState))
-    build.release_metadata(ANY, example(Architecture), {ANY: {"locked": ANY, "used": ANY}}, [ANY])
+    build.release_metadata(ANY, example(Architecture), {ANY: {"locked": ANY, "used": ANY}})
     bundle = Bundle("d" * 16, home.path, dict.fromkeys(Architecture, ANY))
     for architecture in Architecture:
         bundle.archive(architecture).touch()

@@ -41,7 +41,7 @@ AUTOSCALER_STATE:
   - .revision int
   - .term int
 BUNDLE:
-  format: 2
+  format: 3
   fields:
   - .bird str
   - .checksums.amd64 str
@@ -50,6 +50,7 @@ BUNDLE:
   - .containerd str
   - .digest str
   - .etcd str
+  - .hanse_version str
   - .haproxy str
   - .kubernetes str
   - .nftables str
@@ -315,7 +316,7 @@ MOVE:
   - .workloads[][2] str
   - .workloads[][3] str
 OPERATIONS:
-  format: 11
+  format: 12
   fields:
   - .adoption.command str
   - .adoption.since str
@@ -688,18 +689,17 @@ OPERATIONS:
   - .version_change.stage lower|raise-servers|raise-clients|higher|lower-clients|lower-servers
   - .version_change.typed str
 RELEASE:
-  format: 4
+  format: 5
   fields:
   - .architecture amd64|arm64
   - .digest str
-  - .features[] str
   - .kubernetes str
   - .replaced_packages.*.locked str
   - .replaced_packages.*.used str
   - .templates str
   - .version str
 RELEASES:
-  format: 3
+  format: 4
   fields:
   - .back bool
   - .current.bird str
@@ -708,6 +708,7 @@ RELEASES:
   - .current.containerd str
   - .current.digest str
   - .current.etcd str
+  - .current.hanse_version str
   - .current.haproxy str
   - .current.kubernetes str
   - .current.nftables str
@@ -720,6 +721,7 @@ RELEASES:
   - .earlier.containerd str
   - .earlier.digest str
   - .earlier.etcd str
+  - .earlier.hanse_version str
   - .earlier.haproxy str
   - .earlier.kubernetes str
   - .earlier.nftables str

@@ -63,7 +63,7 @@ def digest(release, provision):
     result = provision("bundle", "import", host_release(release, local_architecture()), "--json")
     imported = json.loads(result.splitlines()[-1])["release"]
     yield imported
-    provision("bundle", "remove", imported)
+    provision("bundle", "import", "--undo", imported)
 
 
 def test_changed_checkout_is_refused_and_nothing_is_written(tmp_path):

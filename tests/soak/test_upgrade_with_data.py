@@ -1,5 +1,5 @@
 """
-A federation and its members of Hanse 0.3.0 are upgraded with a protected guestbook and an unfinished restore.
+A federation and its members of Hanse 0.6.0 are upgraded with a protected guestbook and an unfinished restore.
 Then a site is lost.
 
 tests/unit/federation/simulated/test_released_operations.py has the other stages and types of operations.
@@ -16,7 +16,7 @@ from tests.soak.guestbook import BY_HAND, Guestbook, wait_until, writing
 from tests.soak.upgraded_guestbook import Upgrade, created_by
 
 pytestmark = pytest.mark.timeout(1400)
-RELEASED = "5048e4e1"
+RELEASED = "bd17b73f"
 NOTES = f"""
 apiVersion: apps/v1
 kind: StatefulSet
@@ -75,7 +75,6 @@ def test_no_pod_restarts_the_operation_finishes_and_a_lost_site_is_survived(upgr
 
             wait_until(lambda: operation(guestbook).get("result"), "the restore has ended")
             assert operation(guestbook)["result"] == "Succeeded"
-            # A kubelet of 0.3.0 restarts a container that began to start before the fence arrived.
             wait_until(lambda: west.try_kubectl(*IN_NOTES, "cat", "/data/note").out == "last\n", "west has the note")
             guestbook.wait_for_new_copy(west)
             guestbook.wait_until_protected(east)

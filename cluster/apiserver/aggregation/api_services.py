@@ -11,7 +11,6 @@ from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.apiserver.registry.bootstrap_objects import AUTOMANAGED
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.timestamps import format_time
 
@@ -112,16 +111,12 @@ def next_changes(
 
     Args:
         built_in: Names of the APIServices that bootstrap creates.
-        at_start: Names that existed when this server started. Leftovers from an older release are deleted.
+        at_start: Names that existed when this server started.
     """
     keep, old = set(built_in), set(at_start)
     changes = Changes([wanted[name] for name in wanted if name not in present], [], [])
     for name, obj in present.items():
         managed = (obj["metadata"].get("labels") or {}).get(AUTOMANAGED)
-        if name in old and _is_placeholder(obj):
-            # Only at startup, because an older server that is still running creates it again.
-            changes.delete.append(name)
-            continue
         if managed not in (ON_START, ALWAYS) or name in keep:
             continue
         if managed == ON_START and name not in old:
@@ -133,12 +128,6 @@ def next_changes(
             changed["spec"] = copy_object(wanted[name]["spec"])
             changes.update.append(changed)
     return changes
-
-
-@for_releases_until("0.1.0")
-def _is_placeholder(api_service: Object) -> bool:
-    """Return whether this is the local APIService that older releases stored for a replaceable group."""
-    return group_version(api_service)[0] in REPLACEABLE and not api_service["spec"].get("service")
 
 
 # Status.

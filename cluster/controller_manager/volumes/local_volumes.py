@@ -8,7 +8,6 @@ import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from http import HTTPStatus
 
 import msgspec
 
@@ -27,10 +26,9 @@ from cluster.api.storage.local_volumes import (
     requested_backing,
 )
 from cluster.client.rest import ApiClient
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
-from cluster.machinery.status_errors import ApiError, ServiceUnavailable
+from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.machinery.url_paths import url_path
 from cluster.settings import HOLLOW_RUNTIME, LOCAL_VOLUMES_DIR
 
@@ -196,26 +194,17 @@ class NodeDisks:
         params = {"bytes": str(size), "from": source, **_parameter(backing)}
         response = await self._request("PUT", node, volume, params | ({"live": "yes"} if live else {}))
         if response.get("from") != source:
-            await self._remove_empty_copy(node, volume)
+            # During an upgrade, a kubelet may ignore the source. Its empty volume must never pass for the copy.
+            await self.remove(node, volume)
+            raise ServiceUnavailable(f"the kubelet of {node} is too old to copy volumes")
         return _location(response) if response["path"] else None
-
-    @for_releases_until("0.1.0")
-    async def _remove_empty_copy(self, node: str, volume: str) -> None:
-        """Remove the empty volume that an older kubelet created instead of a copy, and raise ServiceUnavailable."""
-        await self.remove(node, volume)
-        raise ServiceUnavailable(f"the kubelet of {node} is too old to copy volumes")
 
     async def remove(self, node: str, volume: str) -> None:
         await self._request("DELETE", node, volume)
 
     async def expect(self, node: str, volumes: ExpectedVolumes) -> DiskCapacity:
         """Tell a kubelet which volumes it should have."""
-        try:
-            return _capacity(node, await self._request("PUT", node, body=msgspec.json.encode(volumes)))
-        except ApiError as error:
-            if not _cannot_compare_volumes(error):
-                raise
-        return await self.disk_capacity(node)
+        return _capacity(node, await self._request("PUT", node, body=msgspec.json.encode(volumes)))
 
     async def disk_capacity(self, node: str) -> DiskCapacity:
         return _capacity(node, await self._request("GET", node))
@@ -258,16 +247,4 @@ def _parameter(backing: Backing) -> dict[str, str]:
 
 def _location(response: Object) -> VolumeLocation:
     """Parse a kubelet's response."""
-    path = str(response["path"])
-    return VolumeLocation(path, bool(response.get("limited", _is_limited_by_older_kubelet(path))))
-
-
-@for_releases_until("0.1.0")
-def _is_limited_by_older_kubelet(path: str) -> bool:
-    """Return whether a kubelet that omits `limited` enforces the volume's size. It limits only images."""
-    return backing_at(path) is Backing.IMAGE
-
-
-@for_releases_until("0.3.0")
-def _cannot_compare_volumes(error: ApiError) -> bool:
-    return error.http_code == HTTPStatus.METHOD_NOT_ALLOWED
+    return VolumeLocation(str(response["path"]), bool(response.get("limited")))

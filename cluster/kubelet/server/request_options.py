@@ -10,7 +10,6 @@ from aiohttp import web
 
 from cluster.api.pod_stream_options import STREAMS, PodLogOptions
 from cluster.clock import utc_now
-from cluster.earlier_releases import for_releases_until
 from cluster.kubelet.containers.logs import LogOptions
 from cluster.kubelet.server.remote_command import StreamOptions
 from cluster.machinery.go_compat.url_query import Query
@@ -55,14 +54,10 @@ def stream_options(query: Query) -> StreamOptions:
     return options
 
 
-_EARLIER_PORTS = for_releases_until("0.1.0")("ports")
-"""The parameter that API servers of earlier releases send instead of `port`."""
-
-
 def forwarded_ports(query: Query) -> list[int]:
     """Return the ports to forward. Raises HTTPBadRequest."""
     try:
-        ports = [*query.ports("port"), *query.ports(_EARLIER_PORTS)]
+        ports = list(query.ports("port"))
     except BadRequest as error:
         raise web.HTTPBadRequest(text=f'query parameter "port" is not a list of ports: {error.message}\n') from error
     if 0 in ports:

@@ -5,7 +5,6 @@ import stat
 from pathlib import Path
 
 from cluster.api import quota
-from cluster.earlier_releases import for_releases_until
 from cluster.kubelet.pods.accessors import all_containers
 from cluster.kubelet.resources.requests_and_limits import parse_amount
 from cluster.kubelet.runtime.interface import HostMount
@@ -76,7 +75,6 @@ def _mount(path: Path, pod: Object, source: Object, allocatable: int) -> None:
         raise VolumeError(f'unknown storage medium "{medium}"')
 
 
-@for_releases_until("0.1.0")
 def _has_files_on_disk(path: Path) -> bool:
-    """Return whether an older kubelet has used the disk instead of the medium. A mount would hide those files."""
+    """Return whether the volume has files on the disk, as that of a Pod from 0.1.0 may. A mount would hide them."""
     return any(path.iterdir())

@@ -66,6 +66,7 @@ from provisioner.releases import begin_upgrade, keep_release, unpacked_bundle
 from provisioner.run import Run
 from provisioner.snapshots.keys import ensure_keys
 from provisioner.state import ClusterHome, ClusterRecord
+from provisioner.upgrades.version_check import require_adoptable
 
 OLD_SNAPSHOTS = f"{settings.SNAPSHOT_DIR}/before-adoption"
 _STAGES = {
@@ -110,6 +111,7 @@ async def adopt_cluster(run: Run, record: ClusterRecord, *, overwrite: bool, sho
         # `locked_hosts` checks the ownership of the hosts before any of them is changed.
         await connect_hosts(run, run.spec.hosts, booting=False, foreign_too=True)
         files_by_host = await read_hosts(run)
+        await require_adoptable(run)
     if problems := differences(run.spec, files_by_host):
         raise mismatch_error(run.spec, problems)
     version, change = version_of(files_by_host)

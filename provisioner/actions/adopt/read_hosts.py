@@ -7,11 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.api import versions
-from cluster.earlier_releases import for_releases_until
 from cluster.pki import catalogue
 from cluster.settings import PKI_DIR
-from inventory.hardening.policy import SIGNING_KEY_COPY
-from inventory.hardening_model import Profile
 from inventory.kept_model import ON_MASTERS, KeptSettings
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.bundle.versions import minor_of
@@ -19,7 +16,6 @@ from provisioner.errors import HostUnfitError, InventoryError, ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operation_record import VersionChange, VersionStage
 from provisioner.phases.issue_certificates import host_files
-from provisioner.phases.operator_files import BUILT_IN
 from provisioner.phases.revoke_certificates import LIST
 from provisioner.run import Run
 from provisioner.snapshots.keys import PUBLIC_FILE
@@ -71,21 +67,7 @@ def kept_settings_of(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) 
                     next_step="Use the version of Hanse that wrote the file, or delete the file if it is damaged.",
                     host=master.name,
                 ) from error
-    return KeptSettings(earlier=_running_defaults(spec, files_by_host[spec.masters[0].name]))
-
-
-@for_releases_until("0.1.0")
-def _running_defaults(spec: ClusterSpec, files: HostFiles) -> dict[str, str | bool]:
-    """Return the defaults of a master that stores none. What the inventory does not state stays as it runs there."""
-    is_hardened = SIGNING_KEY_COPY.encode() in files.get(_CONTROLLER_MANAGER, b"")
-    # The version that made hardening a default also applies subdirectories.
-    is_hardened_by_default = is_hardened and spec.hardening.profile is None
-    addon_folders = set(files.get(_ADDONS, b"").split(b"/")) - {b"", BUILT_IN.encode()}
-    return {
-        "hardening": Profile.STANDARD.value if is_hardened else Profile.NONE.value,
-        "audit": b"--audit-policy-file=/etc/kubernetes/audit-policy.yaml" in files.get(_APISERVER, b""),
-        "addon_subdirectories": is_hardened_by_default or bool(addon_folders),
-    }
+    return KeptSettings()
 
 
 def earlier_issuers(spec: ClusterSpec, files_by_host: Mapping[str, HostFiles]) -> tuple[str, ...]:

@@ -21,7 +21,6 @@ from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
 from provisioner.actions.cluster.observe import build_bundle, is_stored, observe, with_file_changes
-from provisioner.actions.cluster.old_templates import without_template_changes
 from provisioner.actions.cluster.traffic import mark_untested
 from provisioner.actions.describe import DescribedCluster, describe_record, with_applied_settings
 from provisioner.actions.execute import execute
@@ -67,7 +66,6 @@ from provisioner.phases.operator_files import keep_operator_files
 from provisioner.phases.push_bundle import push_bundle, share_bundle
 from provisioner.phases.require_dead import was_installed
 from provisioner.phases.settings.own_ca import install_own_ca
-from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
 from provisioner.phases.start_monitoring import monitoring_differs, start_monitoring
@@ -237,8 +235,6 @@ async def converging(
     """
     with with_staged_files(run) as staged:
         observed, bundle = await observe(staged, dry=dry, may_be_cut_off=bool(network))
-        if new_run and not network:  # other commands store their change before they come here
-            observed = without_template_changes(staged, observed)
         if compare_files:
             observed = await with_file_changes(staged, observed)
         running = [host for host in run.spec.with_role(Role.ETCD) if run.facts_of(host).unit(ETCD_UNIT).active]
@@ -325,7 +321,6 @@ class Convergence:
         if not self.run.spec.hooks.get("before_provision"):  # it may be what makes the hosts pass
             results = check_facts(self.run.spec, self.run.facts, self.run.skipped_checks)
             _require_passed(self.run, results, self._is_excused)
-            await require_log_shipper(self.run, self.observed.release)
         await require_matching_clocks(self.run, self._connected())
 
     async def execute(self, verb: str = "converge") -> None:
@@ -439,7 +434,6 @@ class Convergence:
         await self.lock()
         await gather_facts(run, [host for host in hosts if refresh_facts or host.name not in run.facts])
         await check_hosts(run, have_moved=bool(self.moves), is_excused=self._is_excused)
-        await require_log_shipper(run, self.bundle.digest)
 
     def _is_excused(self, result: Result) -> bool:
         if result.check in surviving_data.CHECKS:
@@ -523,7 +517,7 @@ def _require_passed(run: Run, results: Sequence[Result], is_excused: Callable[[R
 
 async def _are_started(run: Run, phase: Phase) -> bool:
     """Raise ProvisionError instead of returning False, to name the services."""
-    # The runtime may still be starting when the nodes have joined. Older releases have no log shipper.
+    # The runtime may still be starting when the nodes have joined.
     units = (
         RUNTIME_UNITS if phase is Phase.START_RUNTIME else {*SERVICES[phase].units} - {*RUNTIME_UNITS, LOG_SHIPPER_UNIT}
     )

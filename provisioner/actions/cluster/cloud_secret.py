@@ -8,12 +8,10 @@ from cluster.machinery.status_errors import ApiError
 from cluster.settings import CLOUD_SECRET
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.cluster.disks import API_TIMEOUT
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.execution.actions import Action, Change
 from provisioner.machines.cloud.credential_secret import CredentialSecret
 from provisioner.machines.cloud.disks import NAMESPACE, DiskCredentials
 from provisioner.machines.registry import cloud_of
-from provisioner.phases.settings.variables import missing_features
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
 
@@ -37,12 +35,10 @@ async def secret_action(run: Run, record: ClusterRecord) -> Action | None:
     return Action(CLOUD_CREDENTIALS, CLOUD_CREDENTIALS, effects=(Change(CLOUD_CREDENTIALS, _STORE),))
 
 
-async def store_secret(run: Run, record: ClusterRecord, release: str) -> None:
+async def store_secret(run: Run, record: ClusterRecord) -> None:
     run.progress.line(_STORE)
     async with admin_client(run) as client:
         await _secret(run, record, client).store()
-    if ReleaseFeature.CLOUD_SECRET in missing_features(run, release):
-        run.progress.line(f"warning: LoadBalancer Services need a newer release; run `{run.home.command('upgrade')}`")
 
 
 async def has_secret(run: Run, record: ClusterRecord) -> bool:

@@ -5,7 +5,6 @@ from cluster.api.gateway_api import kinds as gateway_kinds
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from inventory.model import Role
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
@@ -15,10 +14,7 @@ TIMEOUT = 60.0  # seconds; the addon manager looks for new manifests every five
 async def wait_for_ingress_kinds(run: Run, client: ApiClient) -> None:
     """A timeout is only a warning, because the operator may have disabled the controllers that define them."""
     masters = run.spec.with_role(Role.CONTROL_PLANE)
-    missing = {feature for facts in map(run.facts_of, masters) for feature in facts.missing_features(facts.release)}
-    pending = list(gateway_kinds.ALL)
-    if ReleaseFeature.AUTOMATIC_HTTPS not in missing:
-        pending += [issuers_in(CLUSTER_GROUP), certificates_in(CLUSTER_GROUP)]
+    pending = [*gateway_kinds.ALL, issuers_in(CLUSTER_GROUP), certificates_in(CLUSTER_GROUP)]
 
     async def first_unserved() -> str:
         while pending:

@@ -23,17 +23,13 @@ from provisioner.phases.configure_hosts import expect_file_changes, read_recorde
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, pending_certificates
-from provisioner.phases.join_nodes import missing_labels, not_ready, require_bird
-from provisioner.phases.maintenance_window import require_window_support
-from provisioner.phases.offsite.support import require_uploader
+from provisioner.phases.join_nodes import missing_labels, not_ready
+from provisioner.phases.maintenance_window import require_graceful_reboots
 from provisioner.phases.operator_files import pending_operator_files, skipped_addons
 from provisioner.phases.push_bundle import architectures_of
 from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.phases.settings.images import pending_images
 from provisioner.phases.settings.own_ca import check_own_ca
-from provisioner.phases.settings.variables import report_missing_hardening
-from provisioner.phases.start_monitoring import require_prometheus
-from provisioner.phases.start_name_servers import require_dns_provider
 from provisioner.phases.validate_hosts import unfit_hosts
 from provisioner.phases.zone_keys import pending_zone_keys
 from provisioner.plan import Observed, needing_files
@@ -62,12 +58,7 @@ async def observe(run: Run, *, dry: bool = False, may_be_cut_off: bool = False) 
             finding = tasks.create_task(asyncio.to_thread(_find_bundle, run))
             tasks.create_task(_observe_hosts(run, running, may_be_cut_off=may_be_cut_off))
         bundle = finding.result() or UNBUILT
-        require_prometheus(run, bundle.digest)
-        require_bird(run, bundle.digest)
-        require_window_support(run, bundle.digest)
-        require_dns_provider(run, bundle.digest)
-        require_uploader(run, bundle.digest)
-        report_missing_hardening(run, bundle.digest)
+        require_graceful_reboots(run.spec)
         now = utc_now()
         observed = Observed(
             release=bundle.digest,

@@ -13,12 +13,15 @@ from typing import NamedTuple
 
 from inventory.model import Role
 from provisioner.actions.cluster.apply import apply_cluster, install_hosts
+from provisioner.actions.cluster.observe import build_bundle
 from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.restore import Restoration, restore_etcd, resume_or_start_restore
 from provisioner.actions.etcd.restore_on_new_hosts import has_left, kept_workers, leave_old_hosts, without_kept
 from provisioner.actions.etcd.restored_nodes import reconcile_on_new_hosts
 from provisioner.actions.execute import execute
+from provisioner.background import in_background
 from provisioner.bundle.download import file_sha256
+from provisioner.bundle.templates import lacks_templates
 from provisioner.execution.actions import Action, ActionPlan, hash_inputs
 from provisioner.execution.builder import PlanBuilder, joined
 from provisioner.execution.execute import run_once
@@ -28,8 +31,9 @@ from provisioner.operations.units import restart_units
 from provisioner.phases.gather_facts import find_releases
 from provisioner.phases.offsite.state import start_series
 from provisioner.phases.operator_files import store_new_files
-from provisioner.releases import end_upgrade, read_release_state
+from provisioner.releases import end_upgrade, keep_release, read_release_state
 from provisioner.run import Run
+from provisioner.upgrades.version_check import known_version
 
 
 class _Stage(NamedTuple):
@@ -99,6 +103,9 @@ class _Rebuild:
         if (releases := read_release_state(run.home)) and releases.going_to:
             abandon = Action("upgrade", f"abandon the upgrade and return to release {releases.current.digest}")
             builder.add(abandon, run_once(self._abandon_upgrade))
+        if lacks_templates(version := known_version(run)):
+            replace = Action("release", f"use the installed release, because Hanse {version} cannot be installed again")
+            builder.add(replace, run_once(self._use_installed_release))
         what = "create a machine and install Hanse" if run.spec.provider.makes_machines else "install Hanse"
         shares = [Action(f"{host.name}/install", what, host.name) for host in without_kept(run.spec, self._kept)]
         shares += [
@@ -122,6 +129,9 @@ class _Rebuild:
     async def _abandon_upgrade(self) -> None:
         """It could be neither resumed nor rolled back without the old masters."""
         end_upgrade(self._run.home)
+
+    async def _use_installed_release(self) -> None:
+        await in_background(lambda: keep_release(self._run.home, build_bundle(self._run)))
 
     async def _install(self) -> None:
         store_new_files(self._run.home, self._run.spec, self._run.spec.hosts)

@@ -43,13 +43,13 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.member_addresses import require_matching_members
 from provisioner.phases.send_etcdutl import ON_HOST as SENT_ETCDUTL, etcdutl_on
 from provisioner.phases.start_control_plane import start_control_plane
-from provisioner.phases.start_etcd import has_guard
 from provisioner.plan import units_to_start
 from provisioner.releases import keep_release
 from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome, command_line
+from provisioner.upgrades.steps import convert_objects
 
 BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
@@ -160,21 +160,21 @@ async def restore_etcd(
         await execute(run, builder, f"restore {snapshot.name}", phase="Restore etcd")
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
-    if whole:
-        await _reapply_addons(run, whole)
+    await _update_objects(run, whole)
     end_operation(run.home, Restore)
     await require_matching_members(run)
 
 
-async def _reapply_addons(run: Run, whole: ClusterSpec) -> None:
+async def _update_objects(run: Run, whole: ClusterSpec | None) -> None:
     """
-    Apply the inventory's objects again, because the snapshot has earlier settings, such as an old maintenance window.
+    Convert the objects of earlier releases, and apply those of the inventory, whose settings may have changed since.
 
     An error does not fail the restore, because a restored webhook may reject writes until its Pods run.
     """
     try:
         async with admin_client(run) as client:
-            for done in await apply_addons(client, whole):
+            await convert_objects(client)
+            for done in await apply_addons(client, whole) if whole else ():
                 run.progress.line(done)
     except ApiError as error:
         later = f"`{run.home.reconcile_command}` will apply them"
@@ -346,11 +346,7 @@ class Restoration:
         excluded = [host for host in members if host.name in self._operation.without]
         await etcd_guard.exclude(run.transport(self._members[0]), excluded)
         await gather_facts(run, self._masters)
-        if not (is_guarded := has_guard(run, self._masters[0])):
-            run.progress.line(
-                "warning: this release cannot stop the excluded hosts. Keep them off until they are replaced"
-            )
-        if not (is_guarded and run.spec.federation):  # otherwise each API server uses only its own member
+        if not run.spec.federation:  # otherwise each API server uses only its own member
             await write_files(run, self._masters)
             record_missed_change(run.home, self._masters)  # they must learn of the members that rejoin
 

@@ -9,8 +9,12 @@ from functools import partial
 
 from cluster.wording import pluralize
 from inventory.model import Role
+from provisioner.actions.cluster.observe import build_bundle
 from provisioner.actions.postconditions import have_files, have_release
+from provisioner.background import in_background
+from provisioner.bundle.files import require_installable, version_of
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import lacks_templates
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
 from provisioner.execution.fan_out import for_each
@@ -28,14 +32,23 @@ from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.plan import units_to_restart, units_to_start
 from provisioner.releases import begin_upgrade, find_bundle, store_kubernetes_version
 from provisioner.run import Run
+from provisioner.upgrades.version_check import find_version
 
 
-async def find_release(run: Run, digest: str) -> Bundle:
+async def find_release(run: Run, digest: str) -> Bundle | None:
     """
-    Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
+    Return the release that a restore installs, or None if the hosts keep theirs. Raises InventoryError.
+
+    `digest` names one that is stored with the cluster, imported, or present on all hosts. Without it, a release that
+    has no templates gives way to the installed one, because a restore changes the hosts' files.
     """
+    if not digest and not lacks_templates(await find_version(run)):
+        return None
     await find_releases(run)
+    if not digest:
+        return await in_background(partial(build_bundle, run))
     bundle = find_bundle(run.home, digest, releases_on_all_hosts(run), run.builds)
+    require_installable(bundle.digest, version_of(bundle))
     templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
     return bundle
 

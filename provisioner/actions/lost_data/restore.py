@@ -11,9 +11,8 @@ from cluster.clock import monotonic
 from cluster.data.applications.selection import list_all
 from cluster.data.errors import Reason
 from cluster.data.kinds import RESTORES, SCHEDULES
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, is_ready, key_of
-from cluster.machinery.status_errors import ApiError, BadRequest, NotFound
+from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.waiting import Wait
 from cluster.wording import printable
 from inventory.model import Role
@@ -125,12 +124,8 @@ async def _restore(
     plan, started = plan_restores(lost, await list_if_served(client, SCHEDULES), running), list(running)
     outcome.lost_claims |= {str(claim): why for claim, why in plan.obstacles.items()}
     for restore in plan.restores:
-        try:
-            await _create(client, restore)
-            started.append(restore)
-        except BadRequest:
-            why = await _suspend_schedule(run, client, restore)
-            outcome.lost_claims |= {str(claim): why for claim in claims_of(restore)}
+        await _create(client, restore)
+        started.append(restore)
     for restore in started:
         status = await _result(client, restore)
         for claim in map(str, claims_of(restore)):
@@ -142,22 +137,11 @@ async def _restore(
 
 
 async def _create(client: ApiClient, restore: Object) -> None:
-    """Raises BadRequest if the cluster's release does not know a field."""
+    """Create a VolumeRestore in place of any with its name."""
     namespace, name = key_of(restore)
     with contextlib.suppress(NotFound):  # a completed one, if a claim that was restored in place is lost again
         await client.delete(RESTORES, name, namespace=namespace)
     await client.create(RESTORES, restore, params={"fieldValidation": "Strict"})
-
-
-@for_releases_until("0.2.0")
-async def _suspend_schedule(run: Run, client: ApiClient, restore: Object) -> str:
-    """An older release would back up an empty replacement, and then delete the good backups."""
-    namespace, name = key_of(restore).namespace, restore["spec"]["schedule"]
-    await client.patch(SCHEDULES, name, {"spec": {"suspend": True}}, namespace=namespace)
-    return (
-        f"the cluster's release cannot replace a lost claim, so BackupSchedule {name} was suspended. Run "
-        f"`{run.home.command('upgrade')}` and `{run.home.command(VERB)}`, and then resume the schedule"
-    )
 
 
 async def _result(client: ApiClient, restore: Object) -> Object:

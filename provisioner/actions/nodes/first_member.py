@@ -26,7 +26,7 @@ from provisioner.actions.nodes import fill_etcd
 from provisioner.actions.nodes.change_control_plane import ControlPlaneSteps
 from provisioner.actions.nodes.control_plane_change import ControlPlaneChange
 from provisioner.actions.nodes.plan_control_plane import ControlPlanePlan
-from provisioner.errors import HostUnfitError, InventoryError
+from provisioner.errors import HostUnfitError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 from provisioner.facts.host_facts import FEDERATION_UNITS
 from provisioner.operations import etcd
@@ -37,7 +37,7 @@ from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.start_control_plane import start_control_plane
-from provisioner.phases.start_etcd import has_guard, start_etcd
+from provisioner.phases.start_etcd import start_etcd
 from provisioner.run import Run
 from provisioner.state import ClusterHome
 
@@ -86,12 +86,6 @@ async def move_store_to_etcd(run: Run, moved: DescribedCluster) -> None:
 
 
 def _require_fit(run: Run, host: HostSpec) -> None:
-    if not has_guard(run, host):
-        raise InventoryError(
-            f"federation {run.spec.name} cannot get more hosts",
-            why="its release cannot move the store into etcd",
-            next_step=f"Run `federate upgrade {run.spec.name}` first.",
-        )
     for port in (host.ports.etcd_client, host.ports.etcd_peer):
         if program := run.facts_of(host).listening.get(port):
             raise HostUnfitError(

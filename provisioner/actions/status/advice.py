@@ -17,6 +17,7 @@ from cluster.data.replicas.survival import NOT_CHECKED, describe_command
 from cluster.machinery.objects import Key
 from cluster.maintenance.cordons import UNDO_CORDON
 from cluster.snapshots.guard.layout import WAITING
+from cluster.version import is_too_old
 from cluster.wording import are
 from inventory.model import Provider, Role
 from provisioner.actions.lost_data.plan import unmark_command
@@ -465,6 +466,10 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     if status.expiring_authorities:
         reason = f"CA {', '.join(status.expiring_authorities)} will expire soon."
         yield Advice(status.command("certs rotate-ca"), reason, finding="ca-expiry")
+    versions = (host.components.get("hanse_version") for host in status.hosts)
+    if (old := [version for version in versions if version and is_too_old(version)]) and not status.unfinished:
+        reason = f"The {status.kind} runs Hanse {old[0]}, so most commands refuse it until it is upgraded."
+        yield Advice(status.command("upgrade"), reason)
     if status.has_earlier_defaults and not status.unfinished:
         reason = f"The {status.kind} has the defaults of an earlier version, which protect it less."
         yield Advice(status.command("upgrade"), reason, finding="earlier-defaults")
@@ -495,9 +500,7 @@ def _refused_workloads(status: ClusterStatus) -> Iterator[Advice]:
 def _offsite(status: ClusterStatus) -> Iterator[Advice]:
     if (offsite := status.offsite) is None:
         return
-    if not offsite.is_supported:
-        yield Advice(status.command("upgrade"), "The hosts' release cannot upload the off-site copy.")
-    elif offsite.problems:
+    if offsite.problems:
         yield Advice(f"{status.command('etcd snapshot')} --offsite", " ".join(offsite.problems))
     if not offsite.is_key_saved:
         reason = "The recovery key has not been saved, and the off-site copy cannot be read without it."

@@ -19,8 +19,6 @@ class OffsiteStatus:
     key_id: str = ""
     """The ID of the recovery key."""
     is_key_saved: bool = True
-    is_supported: bool = True
-    """False after a rollback to a release that cannot upload."""
 
 
 def summarize_copy(

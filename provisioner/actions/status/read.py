@@ -56,7 +56,6 @@ from provisioner.actions.status.volumes import volume_findings
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
 from provisioner.actions.upgrade.version_checks import version_of_server
 from provisioner.bundle.build import builds_of_release
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.files import imported_digests
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
@@ -319,12 +318,10 @@ def _offsite(run: Run, copies: Mapping[str, HostCopy | None], now: dt.datetime) 
     if settings.offsite is None or not run.spec.quorum_formed:
         return None
     location = location_of(url_for(home.kind, settings.offsite.url), home.name, directory_of(home))
-    missing = {feature for name in copies for feature in run.facts[name].missing_features(run.facts[name].release)}
     return replace(
         summarize_copy(copies, location, state_digest(read_files(home)), settings.snapshot_interval, now),
         key_id=id_of(private_key(home.pki)),
         is_key_saved=is_key_saved(home),
-        is_supported=ReleaseFeature.ETCD_UPKEEP not in missing,
     )
 
 

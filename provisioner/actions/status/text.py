@@ -15,6 +15,7 @@ _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", 
 _SHOWN_TARGETS = 5
 _SHOWN_ALERTS = 10
 _COMPONENTS = {
+    "hanse_version": "Hanse",
     "kubernetes": "Kubernetes",
     "kubelet": "kubelet",
     "etcd": "etcd",

@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute, log_entry
@@ -31,9 +32,11 @@ from provisioner.actions.upgrade.plan import (
 )
 from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
 from provisioner.actions.write_files import are_written
+from provisioner.bundle.files import require_installable, version_of
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import lacks_templates
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
-from provisioner.errors import ProvisionError
+from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import SNAPSHOT, Action, Difference
 from provisioner.execution.builder import PlanBuilder
 from provisioner.execution.execute import Step, run_once, step_for
@@ -42,11 +45,9 @@ from provisioner.execution.ledger import Ledger
 from provisioner.operations.etcd_members import cluster_version
 from provisioner.phases.configure_hosts import hosts_with_files
 from provisioner.phases.gather_facts import gather_facts
-from provisioner.phases.join_nodes import require_bird
-from provisioner.phases.maintenance_window import require_window_support
+from provisioner.phases.maintenance_window import require_graceful_reboots
 from provisioner.phases.push_bundle import ReleaseSender
 from provisioner.phases.settings.templates import templates_of
-from provisioner.phases.start_monitoring import require_prometheus
 from provisioner.releases import (
     begin_upgrade,
     end_upgrade,
@@ -56,6 +57,8 @@ from provisioner.releases import (
     unpacked_bundle,
 )
 from provisioner.run import Run
+from provisioner.upgrades.steps import conversions_from, convert_objects
+from provisioner.upgrades.version_check import known_version
 
 
 class RolledBackError(ProvisionError):
@@ -93,7 +96,7 @@ class Installation:
         """`run` describes the cluster before the change of its `defaults`, to which a rollback returns."""
         self._defaults = defaults
         self._run, self._client, self._bundle, self._options = run, client, bundle, options
-        self._etcd = etcd_versions(run, bundle)
+        self._etcd, self._version = etcd_versions(run, bundle), known_version(run)
         self._after = defaults.run if defaults else run
         self._work = UpgradeSteps(self._after, bundle, client, etcd_apart=self._etcd.moves_apart)
         self._sender = ReleaseSender(run, bundle, run.spec.hosts)
@@ -132,6 +135,9 @@ class Installation:
             for host in members:
                 move = Action(f"{host.name}/etcd", what, host.name, changes=changes)
                 builder.add(move, step_for(work.move_etcd, work.has_moved, host))
+        if conversions_from(self._version) and not self.pauses:
+            convert = Action("convert", f"convert the objects that Hanse {self._version} has stored")
+            builder.add(convert, run_once(self._convert_objects))
         if self._defaults and not self.pauses:
             self._defaults.add_result(builder)
         return builder
@@ -159,6 +165,12 @@ class Installation:
         if not self.pauses:
             await asyncio.to_thread(keep_release, run.home, bundle)
 
+    async def _convert_objects(self) -> None:
+        try:
+            await convert_objects(self._client, self._version)
+        except ApiError as error:
+            raise ProvisionError("cannot convert the objects", why=str(error), next_step="Run again.") from error
+
     async def _pause(self) -> None:
         pause_upgrade(self._run.home, self._options.pause_after)
 
@@ -174,6 +186,13 @@ class Installation:
         changed = [host for host in run.spec.hosts if run.facts_of(host).release == new != before[host.name]]
         if self._defaults and set(before.values()) == {new}:  # only the defaults were to change
             changed = [host for host in run.spec.hosts if not are_written(run, [host])]
+        if changed and lacks_templates(self._version):
+            raise ProvisionError(
+                f"the upgrade has stopped, and {', '.join(host.name for host in changed)} cannot go back to Hanse "
+                f"{self._version}",
+                why=str(failure),
+                next_step=_ways_forward(run),
+            ) from failure
         if self._etcd.moves_apart:
             await self._roll_back_etcd(before, failure)
         if changed:
@@ -270,18 +289,26 @@ def needs_upgrade(run: Run, bundle: Bundle) -> bool:
 
 def check_components(run: Run, bundle: Bundle) -> None:
     """Raise InventoryError if the hosts cannot move to the new release. Requires facts."""
+    state, version = read_release_state(run.home), version_of(bundle)
+    is_reverting = state is not None and bool(state.going_to) and state.current.digest == bundle.digest
+    if is_reverting and lacks_templates(version):
+        raise InventoryError(
+            f"the hosts cannot go back to Hanse {version}",
+            why="that release does not contain the templates of its files",
+            next_step=_ways_forward(run),
+        )
+    if not is_reverting:
+        require_installable(bundle.digest, version)
     next_step = (
         f"Restore a snapshot together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
         f"{bundle.digest}`; `{run.home.command('etcd snapshot --list')}` lists the snapshots."
     )
     check_etcd(_versions_of_members(run), bundle.versions.etcd, next_step)
     # An unfinished upgrade can always be rolled back, as it is after a failed health check.
-    if (state := read_release_state(run.home)) and not run.spec.federation:
+    if state and not run.spec.federation:
         check_containerd(state.current.versions.containerd, bundle.versions.containerd)
     templates_of(run, bundle.digest)  # raises if this machine cannot configure the release
-    require_prometheus(run, bundle.digest)
-    require_bird(run, bundle.digest)
-    require_window_support(run, bundle.digest)
+    require_graceful_reboots(run.spec)
 
 
 def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:
@@ -292,6 +319,13 @@ def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:
 def _versions_of_members(run: Run) -> set[str]:
     facts = [run.facts_of(host) for host in run.spec.with_role(Role.ETCD)]
     return {host_facts.releases.get(host_facts.etcd_release, UNKNOWN_VERSIONS).etcd for host_facts in facts} - {""}
+
+
+def _ways_forward(run: Run) -> str:
+    return (
+        f"Fix the cause, then run `{run.home.command('upgrade')}` again. If a master is lost, "
+        f"`{run.home.command('etcd restore')} --from-data-dir MASTER --without HOST` finishes the upgrade without it."
+    )
 
 
 def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:

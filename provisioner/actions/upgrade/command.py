@@ -30,6 +30,7 @@ from provisioner.actions.upgrade.version_checks import (
 from provisioner.actions.upgrade.version_steps import VersionSteps
 from provisioner.actions.upgrade.warnings import upgrade_warnings
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import lacks_templates
 from provisioner.bundle.versions import minor_of
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.execution.actions import ActionPlan
@@ -39,6 +40,7 @@ from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.releases import read_release_state
 from provisioner.run import Run
+from provisioner.upgrades.version_check import known_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +193,12 @@ def _installable(run: Run, bundle: Bundle, change: VersionChange | None, options
 def _require_served_versions(run: Run, bundle: Bundle, change: VersionChange | None) -> None:
     """Raise InventoryError unless the release can serve the versions that it will be asked for."""
     newest, command = bundle.versions.kubernetes, run.home.command("upgrade")
+    if change and not change.raises and lacks_templates(version := known_version(run)):
+        raise InventoryError(
+            f"the hosts cannot go to Kubernetes {change.lower} yet",
+            why=f"they run Hanse {version}, whose release does not contain the templates of its files",
+            next_step=f"Run `{command} --kubernetes {change.higher}` first.",
+        )
     if not newest:  # older records lack the version
         return
     if change and change.raises and minor_of(newest) < minor_of(change.higher):

@@ -81,7 +81,7 @@ def _may_start_pods(obj: Object) -> bool:
 
 def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> Iterator[KeptSetting]:
     """Yield the settings that must stay as in `before`. `after` has all defaults."""
-    old, new = (policy_of(spec, is_old_release=False) for spec in (before, after))
+    old, new = (policy_of(spec) for spec in (before, after))
     if new.deny_external_ips and not old.deny_external_ips:
         for service in [obj for obj in usage.of_kind("Service") if obj["spec"].get("externalIPs")][:1]:
             yield KeptSetting(kept.EXTERNAL_IPS, False, f"Service {key_of(service)} has externalIPs")

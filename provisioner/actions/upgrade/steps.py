@@ -30,8 +30,7 @@ def is_upgraded(host: HostSpec, facts: HostFacts, digest: str, complete: bool) -
     `complete` means that all its files were installed. A run that was killed just after switching the release leaves
     the old units, whose processes do not appear stale.
     """
-    # A rollback may lead to a release without a log shipper.
-    needed = [unit for unit in units_of(host) if unit != LOG_SHIPPER_UNIT]
+    needed = [unit for unit in units_of(host) if unit != LOG_SHIPPER_UNIT]  # no health check depends on it
     runs = all(facts.unit(unit).active and not facts.unit(unit).stale for unit in needed)
     return facts.release == digest and runs and complete
 

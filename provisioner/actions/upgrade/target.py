@@ -15,6 +15,8 @@ class Target:
     """A digest, or empty for the installed release."""
     change: VersionChange | None = None
     """None if the Kubernetes version stays."""
+    is_implied: bool = False
+    """Whether no option has selected the release, so that the installed one may take its place if it is too old."""
 
 
 def choose_target(home: ClusterHome, served: str, *, release: str, kubernetes: str, back: bool) -> Target:

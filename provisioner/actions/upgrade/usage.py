@@ -42,7 +42,7 @@ async def read_usage(run: Run, after: ClusterSpec, client: ApiClient) -> Usage:
     before, nodes = run.spec, run.spec.with_role(Role.NODE)
     objects = [obj for kind in _KINDS for obj in await list_all(client, resources.named(kind))]
     threads: dict[str, str] = {}
-    if policy_of(before, is_old_release=False).profile is not policy_of(after, is_old_release=False).profile:
+    if policy_of(before).profile is not policy_of(after).profile:
         threads = await _output_of(run, nodes, _POD_THREADS)
     translated: list[str] = []
     may_translate = not before.provider.makes_machines and before.network.pod_network is PodNetwork.VXLAN

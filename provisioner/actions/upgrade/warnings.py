@@ -10,18 +10,20 @@ from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
 from cluster.data.backups.schedules import backups_over_limits
 from cluster.data.kinds import RESTORES, SCHEDULES, SESSION
-from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.wording import printable
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.certs.schedule import is_scheduled
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
+from provisioner.bundle.templates import lacks_templates
 from provisioner.bundle.versions import minor_of
 from provisioner.phases.member_addresses import compare_with_hosts, repair_advice
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.state import CLUSTER
+from provisioner.upgrades.steps import conversions_from
+from provisioner.upgrades.version_check import known_version
 
 TIMEOUT = 30.0  # seconds
 _WORKLOADS = ("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet")
@@ -34,7 +36,7 @@ async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
     if home.kind != CLUSTER or state is None:
         return warnings
     old, new = state.current.versions.containerd, bundle.versions.containerd
-    if old and new and minor_of(old)[0] < minor_of(new)[0]:
+    if old and new and minor_of(old)[0] < minor_of(new)[0] and not lacks_templates(known_version(run)):
         warnings.append(
             f"this upgrade cannot be rolled back once it has finished, because containerd {old} cannot reattach to "
             f"the containers of {new}. To test it first, add --pause-after canary"
@@ -46,19 +48,19 @@ async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
             "the cluster stops when the certificates of etcd expire, and this machine has no timer that renews them. "
             f"Set `certificate_renewal: cluster`, or run `{home.command('certs rotate')} --timer install`"
         )
-    is_before_0_2 = any(ReleaseFeature.BACKUPS in facts.missing_features(facts.release) for facts in run.facts.values())
+    if lacks_templates(version := known_version(run)):
+        warnings.append(f"this upgrade cannot be rolled back, because Hanse {version} cannot be installed again")
     try:
         async with asyncio.timeout(TIMEOUT), admin_client(run) as client:
-            warnings += await object_warnings(client, ignores_recycling=is_before_0_2)
+            warnings += await object_warnings(client, version)
     except (ApiError, OSError) as error:
         warnings.append(f"the cluster's objects are not checked: {str(error) or 'the API does not respond'}")
     return warnings
 
 
-async def object_warnings(client: ApiClient, *, ignores_recycling: bool) -> list[str]:
-    """Name the objects that the new release treats differently. Raises ApiError."""
+async def object_warnings(client: ApiClient, version: str) -> list[str]:
+    """Name the objects that the new release treats differently than this version. Raises ApiError."""
     ingresses = await _list(client, resources.named("ingresses.networking.k8s.io"))
-    volumes = await _list(client, resources.named("persistentvolumes")) if ignores_recycling else []
     labelled = await list_all(client, resources.PODS, selector=SESSION)
     warnings = [
         *(
@@ -68,12 +70,9 @@ async def object_warnings(client: ApiClient, *, ignores_recycling: bool) -> list
         ),
         *backups_over_limits(await _list(client, SCHEDULES), await _list(client, RESTORES)),
         *certificates_over_limits([*ingresses, *await _list(client, GATEWAYS)]),
-        *(
-            f"the files of PersistentVolume {name_of(volume)} will be deleted with its claim, as its policy is Recycle"
-            for volume in volumes
-            if volume["spec"].get("persistentVolumeReclaimPolicy") == "Recycle"
-        ),
     ]
+    for conversion in conversions_from(version):
+        warnings += await conversion.object_warnings(client)
     return list(map(printable, warnings))
 
 

@@ -10,7 +10,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from cluster.earlier_releases import for_releases_until
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.observe import own_name
 from provisioner.machines.aws.session import Session, every, filters_for, ignoring, translate_errors
@@ -97,7 +96,7 @@ def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingRes
         existing["role"] = ExistingResource(name)
         if POLICY in every(session.iam, "list_role_policies", "PolicyNames", RoleName=name):
             existing["role-policy"] = ExistingResource(name)
-            with ignoring(for_releases_until("0.1.0")("AccessDenied")):  # the operator's policy lacks this call
+            with ignoring("AccessDenied"):  # an operator's IAM policy from Hanse 0.1.0 lacks this call
                 document = session.iam.get_role_policy(RoleName=name, PolicyName=POLICY)["PolicyDocument"]
                 existing["role-policy"] = ExistingResource(name, has=frozenset([policy_text(document)]))
     with ignoring("NoSuchEntity"):

@@ -15,7 +15,6 @@ from pathlib import Path
 from cluster.process.atomic_file import SHELL_FUNCTIONS
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.bundle.architectures import architecture_of
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.errors import InventoryError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.collect_facts import PRELOADED_IMAGES
@@ -83,15 +82,13 @@ async def import_archive(run: Run, host: HostSpec, archive: ImageArchive) -> lis
     """
     transport, what = run.transport(host), f"import {archive.path}"
     # containerd's transfer service would record a layer before its files are on disk.
-    facts = run.facts_of(host)
-    local = () if ReleaseFeature.LOCAL_IMPORT in facts.missing_features(facts.release) else ("--local",)
-    _require(transport, await transport.stream_in([*_CTR, "import", *local, "-"], archive.chunks()), what)
+    _require(transport, await transport.stream_in([*_CTR, "import", "--local", "-"], archive.chunks()), what)
     for name in archive.short_names:
         _require(transport, await transport.run([*_CTR, "tag", "--force", name, full_name(name)]), what)
     stored = architectures_by_image(_require(transport, await transport.run([*_CTR, "list"]), "list the images"))
     if absent := [image for image in archive.images if image not in stored]:
         _require(transport, CommandResult(1, "", f"containerd does not have {', '.join(absent)} afterwards"), what)
-    own = architecture_of(facts.architecture)
+    own = architecture_of(run.facts_of(host).architecture)
     foreign = [image for image in archive.images if stored[image] and own not in stored[image]]
     for image in foreign:
         run.progress.line(f"warning: {image} is for {', '.join(stored[image])}, but this host is {own}", host.name)

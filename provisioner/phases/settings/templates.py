@@ -4,7 +4,14 @@ Find the templates of a release. They can run code on the operator's machine, so
 A host reports only their checksum, which selects among templates that this machine trusts. See decision 0029.
 """
 
-from provisioner.bundle.templates import FROZEN, PLAYBOOKS, Templates, read_templates, templates_file, templates_in
+from provisioner.bundle.templates import (
+    PLAYBOOKS,
+    Templates,
+    certificates_only,
+    read_templates,
+    templates_file,
+    templates_in,
+)
 from provisioner.errors import InventoryError
 from provisioner.releases import contents_directory
 from provisioner.run import Run
@@ -21,7 +28,7 @@ def templates_of(run: Run, release: str) -> Templates:
             return templates
     declared, installed = _declared(run, release), templates_in(PLAYBOOKS)
     if "" in declared:
-        return templates_in(FROZEN)
+        return certificates_only()
     if declared - {installed.checksum}:
         raise InventoryError(
             f"the templates of release {release} are not on this machine",

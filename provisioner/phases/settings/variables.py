@@ -4,51 +4,27 @@ import functools
 import hashlib
 import json
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from inventory.hardening.export import hardening_variable
 from inventory.hardening.policy import hardened_cluster, hardened_host, policy_of
-from inventory.hardening_model import Profile
-from inventory.kept_model import ON_MASTERS
 from inventory.model import HostSpec, Role
-from inventory.service_options.kubelet import VERIFICATION_POLICY
 from inventory.settings.export import settings_variable
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
-from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts
 from provisioner.operation_record import VersionChange, read_operation
 from provisioner.run import Run
 
 
-def missing_features(run: Run, release: str) -> set[ReleaseFeature]:
-    """Return the features that the release lacks, according to the hosts that have it."""
-    return {feature for facts in run.facts.values() for feature in facts.missing_features(release)}
-
-
-def cgroup_driver(facts: HostFacts, release: str) -> str:
+def cgroup_driver(facts: HostFacts) -> str:
     """
     Return the cgroup driver for the kubelet and containerd.
 
     A node keeps the driver that it was installed with, because its running Pods would not survive a change. See
     decisions/0016-hosts-keep-their-settings.md.
     """
-    if facts.cgroup_driver:
-        return facts.cgroup_driver
-    is_supported = ReleaseFeature.SYSTEMD_CGROUPS not in facts.missing_features(release)
-    return "systemd" if facts.cgroup_version == 2 and is_supported else "cgroupfs"
-
-
-def report_missing_hardening(run: Run, release: str) -> None:
-    """Warn if the cluster should be hardened, but its release cannot be."""
-    profile = policy_of(run.spec, is_old_release=False).profile
-    if profile is not Profile.NONE and ReleaseFeature.HARDENING in missing_features(run, release):
-        run.progress.line(
-            f"warning: release {release} does not support hardening; the profile {profile} applies after "
-            f"`{run.home.command('upgrade')}`"
-        )
+    return facts.cgroup_driver or ("systemd" if facts.cgroup_version == 2 else "cgroupfs")
 
 
 def settings_of_hosts(
@@ -56,19 +32,8 @@ def settings_of_hosts(
 ) -> dict[str, dict[str, Any]]:
     """Return `hanse_settings` by host name. `name` maps a stored file to the value that stands for it."""
     folder = run.staged_files or run.home.files
-    missing = missing_features(run, release)
-    if ReleaseFeature.SHARED_MACHINES in missing and any(host.shares_machine for host in hosts):
-        raise InventoryError(
-            f"release {release} does not support `shares_machine`",
-            why="its services would use the ports of the cluster on that machine",
-            next_step="Use a newer release, or give the federation its own machines.",
-        )
-    policy = policy_of(run.spec, is_old_release=ReleaseFeature.HARDENING in missing)
+    policy = policy_of(run.spec)
     spec = hardened_cluster(run.spec, policy)
-    # Such a release has nothing to turn off, so the hosts of an older cluster get its defaults only with the upgrade.
-    omits_defaults = ReleaseFeature.CLUSTER_DEFAULTS in missing and spec.kept.awaits_upgrade
-    if omits_defaults:
-        spec = replace(spec, settings=replace(spec.settings, feature_gates={}))
     versions = desired_versions(run)
 
     def of(host: HostSpec) -> dict[str, Any]:
@@ -78,17 +43,12 @@ def settings_of_hosts(
             hardened_host(host, policy),
             lambda stored: name(folder / stored),
             containerd_version=facts.releases.get(release, UNKNOWN_VERSIONS).containerd,
-            cgroup_driver=cgroup_driver(facts, release),
+            cgroup_driver=cgroup_driver(facts),
         )
-        if ReleaseFeature.EMULATED_VERSION not in missing:
-            for service, version in _versions_by_service(host, *versions).items():
-                # A restore can install a release that is older than the cluster's version.
-                served = facts.releases.get(release, UNKNOWN_VERSIONS).at_most(version)
-                variable["flags"][service].append(f"--emulated-version={served}")
-        if omits_defaults:
-            variable["kubelet"].pop(VERIFICATION_POLICY, None)
-            role = variable["control_plane"]
-            role["files"] = [file for file in role["files"] if file["path"] != ON_MASTERS]
+        for service, version in _versions_by_service(host, *versions).items():
+            # A restore can install a release that is older than the cluster's version.
+            served = facts.releases.get(release, UNKNOWN_VERSIONS).at_most(version)
+            variable["flags"][service].append(f"--emulated-version={served}")
         return {**variable, "hardening": hardening_variable(host, policy)}
 
     return {host.name: of(host) for host in hosts}

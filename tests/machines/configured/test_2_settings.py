@@ -87,7 +87,7 @@ PRIVILEGED = ("run", "privileged", f"--image={WEB}", "--privileged")
 
 
 def test_the_inventory_matches_the_printed_schema(site):
-    schema = json.loads(site.operator.provision("schema").out)
+    schema = json.loads(site.operator.provision("inventory", "--schema").out)
 
     jsonschema.validate(yaml.safe_load((site.folder / "cluster.yaml").read_text()), schema)
 

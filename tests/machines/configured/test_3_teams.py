@@ -96,7 +96,7 @@ def test_colleague_finishes_a_key_rotation_that_was_killed_on_another_machine(cr
         creator.provision("state", "unlock", NAME, f"--id={lock_id}")
 
         assert "encrypted with key2" in creator.provision("secrets", "rotate-key", NAME)
-        assert "Keys: key2;" in colleague.provision("secrets", "status", NAME)
+        assert "Keys: key2;" in colleague.provision("etcd", "status", NAME, "--encryption")
         for person in (creator, colleague):
             person.provision("state", "detach", NAME)
     assert old_secret(colleague) == b"before"
@@ -107,7 +107,7 @@ def test_colleague_imports_an_exported_state(creator, people, folder):
 
     people[3].provision("state", "import", str(folder / "state"))
 
-    assert "Keys: key2;" in people[3].provision("secrets", "status", NAME)
+    assert "Keys: key2;" in people[3].provision("etcd", "status", NAME, "--encryption")
 
 
 def test_colleague_with_an_empty_cache_adds_a_node(creator, people, site, settings, folder):
@@ -216,7 +216,7 @@ def test_lost_state_is_recovered_from_the_offsite_copy(adopter, people, site, ho
 
         new_client(endpoint, ACCESS).create_bucket(Bucket=BUCKET)
         hosts.sh(0, "systemctl stop etcd-snapshot.timer etcd-offsite")  # a run that began too early would fail
-        adopter.provision("etcd", "upload", NAME)
+        adopter.provision("etcd", "snapshot", NAME, "--offsite")
         adopter.provision("etcd", "recovery-key", NAME, str(key))
         successor.provision(
             "state", "recover", NAME, offsite["url"], f"--s3-endpoint={endpoint}", f"--recovery-key={key}"

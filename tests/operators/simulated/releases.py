@@ -12,7 +12,6 @@ import zstandard
 
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.build import release_metadata
-from provisioner.bundle.features import ReleaseFeature
 from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import versions_in
 from tests.operators.simulated.world import OLD_RELEASE, RELEASES, Host
@@ -24,8 +23,7 @@ _PACKAGES = {"etcd-server": "3.5.16", "containerd": "1.7.24"}
 @functools.cache
 def _metadata(digest: str) -> list[dict[str, Any]]:
     if digest == OLD_RELEASE:
-        features = [feature for feature in ReleaseFeature if feature is not ReleaseFeature.EMULATED_VERSION]
-        return [release_metadata(digest, Architecture.AMD64, {}, features) | {"kubernetes": "1.36.2"}, _PACKAGES]
+        return [release_metadata(digest, Architecture.AMD64, {}) | {"kubernetes": "1.36.2"}, _PACKAGES]
     return [release_metadata(digest, Architecture.AMD64, {}), _PACKAGES]
 
 

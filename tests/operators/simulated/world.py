@@ -260,9 +260,8 @@ class World:
         process = Process(unit_file, next(self._numbers), is_ready, host.pki("etcd/ca.crt"))
         if unit == "etcd" and "HTTPS_PROXY=" in host.text(NEXT_START):
             process.is_relayed, process.unit_file = True, b"HANSE_INPUTS=relayed\n" + unit_file
-        is_flag_unknown = release_of(unit_file) == OLD_RELEASE and b"--emulated-version" in unit_file
         is_broken = any((host.name, unit, what) in self.broken for what in (process.version, release_of(unit_file)))
-        if not is_flag_unknown and not is_broken:
+        if not is_broken:
             host.processes[unit] = process
 
     def _join(self, host: Host) -> bool:

@@ -1,7 +1,6 @@
 """A host's files come from the templates of its release, and never from templates that a host supplied."""
 
 import json
-import re
 import shutil
 
 import pytest
@@ -13,7 +12,7 @@ from provisioner.bundle.archive import join_segments, write_segment
 from provisioner.bundle.download import file_sha256
 from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
 from provisioner.bundle.model import Bundle
-from provisioner.bundle.templates import FROZEN, IN_RELEASE, PLAYBOOKS, Templates, templates_in
+from provisioner.bundle.templates import IN_RELEASE, PLAYBOOKS, Templates, certificates_only, templates_in
 from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts
@@ -51,17 +50,6 @@ def exported(folder, **header):
     return folder / "exported"
 
 
-def test_frozen_templates_never_change():
-    """A change would restart the services of clusters that have not been upgraded. Edit playbooks/roles instead."""
-    assert templates_in(FROZEN).checksum == "7dd6f96717856217c65040b896f648ba50cb6b15cc686feca23a04077f798c7d"
-
-
-def test_current_templates_have_nothing_for_older_releases():
-    pattern = r"hanse_features|hanse_release_environment|HANSE_"
-
-    assert [path for path, text in INSTALLED.files.items() if re.search(pattern, text)] == []
-
-
 def test_templates_are_part_of_the_digest(tmp_path, monkeypatch):
     before = build.expected_digest(tmp_path)
     monkeypatch.setattr(build, "templates_in", lambda _: OTHER)
@@ -73,12 +61,12 @@ def test_release_that_is_not_built_yet_has_the_installed_templates(tmp_path):
     assert templates_of(run_with(tmp_path), DIGEST) == INSTALLED
 
 
-def test_release_without_templates_gets_the_frozen_ones_whatever_another_host_claims(tmp_path):
+def test_release_without_templates_gets_only_certificates_whatever_another_host_claims(tmp_path):
     run = run_with(tmp_path, "", INSTALLED.checksum)
 
     keep_templates(run, DIGEST, templates_of(run, DIGEST))
 
-    assert templates_of(run, DIGEST) == templates_in(FROZEN)
+    assert templates_of(run, DIGEST) == certificates_only()
     assert read_files(run.home) == {}
 
 

@@ -13,7 +13,7 @@ from tests.machines.commands import command_lines, unused_commands
         ("def test():\n words = ('dns', 'status')\n trial.try_federate(*words)", {"federate dns status"}),
         ("federation.must('stop', 'NAME')", {"provision federation stop"}),
         ("site.must('certs', 'status')", {"provision certs status", "provision federation certs status"}),
-        ("pools(site, 'scale', 'web')", {"provision pools scale"}),
+        ("pools(site, 'update', 'web')", {"provision pools update"}),
         ("run([str(BIN / 'provision'), 'pools', 'list'])", {"provision pools list"}),
         ("terminal.run(f'federate stop {NAME}; federate status')", {"federate stop", "federate status"}),
         ("STOP = '(cd; federate stop {})'\ndef test(): terminal.run(STOP.format(NAME))", {"federate stop"}),

@@ -7,7 +7,7 @@ import sys
 from tests.groups.group import ROOT
 from tests.groups.packages import PACKAGE_SETS
 from tests.groups.table import FIXED, ONLY_LONG, POOL, SETS, SHORT_FORMS, TOO_SLOW
-from tests.machines.commands import EXEMPT, IN_A_MEMBER, INDIRECT, NOT_IN_A_MEMBER, command_lines, unused_commands
+from tests.machines.commands import IN_A_MEMBER, INDIRECT, NOT_IN_A_MEMBER, command_lines, unused_commands
 from tests.slow_files import SLOW_FILES
 from tests.structure import PACKAGES
 
@@ -91,7 +91,7 @@ def test_every_command_runs_on_real_hosts_in_some_group():
 
     unused = unused_commands(line for file in files for line in command_lines((ROOT / file).read_text()))
 
-    assert set(unused) == {*EXEMPT, *INDIRECT}, "run the command in a test on hosts; see tests/machines/commands.py"
+    assert set(unused) == set(INDIRECT), "run the command in a test on hosts; see tests/machines/commands.py"
     assert set(INDIRECT.values()) <= files
 
 

@@ -27,7 +27,7 @@ def cluster(more: str = "", version: KeptSettings = NOTHING_KEPT) -> ClusterSpec
 
 
 def policy(spec: ClusterSpec) -> Policy:
-    return policy_of(spec, is_old_release=False)
+    return policy_of(spec)
 
 
 @pytest.mark.parametrize(
@@ -45,15 +45,6 @@ def test_inventory_overrides_the_kept_settings_of_the_cluster(text: str, version
     hardening = policy(cluster(text, version))
 
     assert (hardening.profile, hardening.deny_external_ips, hardening.reserve_ingress_hosts) == expected
-
-
-def test_old_release_gets_no_flags_and_no_directives() -> None:
-    spec = cluster("hardening: cis", FIRST)
-    old = policy_of(spec, is_old_release=True)
-
-    assert apiserver_flags(hardened_cluster(spec, old)) == apiserver_flags(spec)
-    assert hardened_host(spec.hosts[0], old) == spec.hosts[0]
-    assert hardening_variable(spec.hosts[0], old)["units"] == {}
 
 
 def test_operators_settings_are_kept() -> None:

@@ -15,7 +15,7 @@ ADMISSION = "/etc/kubernetes/admission.yaml"
 
 def settings_of_host(text: str) -> dict[str, Any]:
     spec = load_cluster(f"hosts: [{{name: one, address: 192.0.2.1}}]\n{text}", "hosts.yaml")
-    policy = policy_of(spec, is_old_release=False)
+    policy = policy_of(spec)
     return settings_variable(hardened_cluster(spec, policy), hardened_host(spec.hosts[0], policy), str)
 
 

@@ -31,16 +31,10 @@ def test_controller_manager_uses_the_cloud_only_with_a_role() -> None:
     assert [line for line in silent if line not in asking] == []
 
 
-def test_controller_manager_reads_its_flags_and_the_variables_of_the_frozen_templates(monkeypatch) -> None:
+def test_controller_manager_reads_its_flags() -> None:
     flags = re.findall(r"--(?:cloud|addons)\S*", unit(TOKEN, Provider.HETZNER))
     from_flags = settings_of(parse(["--kubeconfig=k", *flags, "--api-virtual-address=192.0.2.9"]))
     assert (from_flags.cloud, from_flags.cloud_cluster_id) == ("hetzner", "1-2")
-
-    monkeypatch.setenv("HANSE_CLOUD_WITH_SECRET", "hetzner")
-    monkeypatch.setenv("HANSE_CLOUD_CLUSTER_ID", "1-2")
-    monkeypatch.setenv("HANSE_ADDONS_DIR", "/etc/kubernetes/addons")
-    monkeypatch.setenv("HANSE_API_VIRTUAL_ADDRESS", "192.0.2.9")
-    assert settings_of(parse(["--kubeconfig=k"])) == from_flags
 
 
 def test_readyz_is_anonymous_only_behind_a_load_balancer() -> None:

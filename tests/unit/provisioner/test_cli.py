@@ -75,7 +75,7 @@ def test_static_hosts_need_an_inventory() -> None:
 
 
 def test_the_schema_is_json() -> None:
-    assert json.loads(call("schema").stdout)["title"] == "Hanse inventory"
+    assert json.loads(call("inventory", "--schema").stdout)["title"] == "Hanse inventory"
 
 
 def test_conflicting_hosts_and_networks_are_reported_with_positions(tmp_path: pathlib.Path, home: pathlib.Path) -> None:

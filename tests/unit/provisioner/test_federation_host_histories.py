@@ -58,7 +58,7 @@ def test_status_fails_while_hosts_have_two_stores_and_snapshots_come_from_the_ne
     assert status.exit_code == team.run(["etcd", "status", "sim"]).exit_code == 1
     assert [host["has_outdated_store"] for host in status.events[-1]["hosts"]] == [True, True, False]
     assert team.succeed("etcd", "snapshot", "sim").events[-1]["revision"] > 10**9
-    assert "it has the current store" in str(team.run(["etcd", "replace", "sim", "host-3"]))
+    assert "it has the current store" in str(team.run(["etcd", "repair", "sim", "--replace", "host-3"]))
 
 
 def test_a_rotation_publishes_the_cas_and_waits_for_the_agents(team):

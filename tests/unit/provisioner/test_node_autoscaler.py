@@ -103,7 +103,7 @@ def test_the_autoscaler_and_commands_do_not_undo_each_other(cluster):
     cluster.apply(add=5)
     team.succeed(*cluster.reconcile)
     assert cluster.settled_members() == {"sim-web-1", "sim-web-2"}
-    assert "the autoscaler would change it" in str(team.run(["pools", "scale", "sim", "web", "--nodes=1"]))
+    assert "the autoscaler would change it" in str(team.run(["pools", "update", "sim", "web", "--nodes=1"]))
 
     cluster.apply(remove=["sim-web-1"], kill_at="recorded the decision")
     team.succeed(*cluster.reconcile)

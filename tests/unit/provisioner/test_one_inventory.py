@@ -90,7 +90,7 @@ def effects(home):
     """Return everything that reaches the hosts or the provider."""
     record = home.read_record()
     spec = describe_record(home, record)
-    policy = policy_of(spec, is_old_release=False)
+    policy = policy_of(spec)
     hosts = [
         (
             dataclasses.replace(host, settings=None),
@@ -271,28 +271,3 @@ def test_adoption_reads_the_defaults_from_a_master(home, created_with):
     assert kept_settings_of(spec, {"a": {file["path"]: file["content"].encode() for file in files}}) == created_with
     with pytest.raises(HostUnfitError, match="cannot read"):
         kept_settings_of(spec, {"a": {ON_MASTERS: b'{"newer": true}'}})
-
-
-@pytest.mark.parametrize(
-    ("settings", "addons", "expected"),
-    [
-        ("", b"hanse", True),
-        ("hardening: standard", b"hanse", False),
-        ("hardening: standard", b"hanse/own", True),
-    ],
-)
-def test_adoption_keeps_what_a_master_without_stored_defaults_runs(home, settings, addons, expected):
-    spec = apply(home, HOSTS + settings)
-    unit = b"--service-account-private-key-file=/etc/kubernetes/pki/controller-manager-sa.key"
-    files = {"/etc/systemd/system/kube-controller-manager.service": unit, "/etc/kubernetes/addons": addons}
-
-    assert kept_settings_of(spec, {"a": files}).earlier == {
-        "hardening": "standard",
-        "audit": False,
-        "addon_subdirectories": expected,
-    }
-    assert kept_settings_of(spec, {"a": {}}).earlier == {
-        "hardening": "none",
-        "audit": False,
-        "addon_subdirectories": False,
-    }

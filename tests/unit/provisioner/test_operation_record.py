@@ -40,7 +40,7 @@ CHANGE = MasterChange("provision nodes remove c c-2", (), ("c-2",), (), RECORD)
 JOINING = Joining("provision nodes add c", ("c-3",))
 ROTATION = CaRotation(Stage.SIGN, whole=False, back=True)
 REPAIRS = {"etcd restore", "certs rotate", "machines start"}
-VERBS = REPAIRS | {"cluster", "nodes add", "pools scale", "upgrade", "certs rotate-ca", "secrets rotate-key"}
+VERBS = REPAIRS | {"cluster", "nodes add", "pools update", "upgrade", "certs rotate-ca", "secrets rotate-key"}
 
 
 @pytest.fixture

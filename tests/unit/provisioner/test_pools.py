@@ -236,8 +236,8 @@ def test_existing_hosts_cannot_have_pools():
     ("words", "message"),
     [
         ("add c web --nodes 7", "already has a pool web"),
-        ("scale c db --nodes 1", "its pools are web"),
-        ("scale c web --nodes -1", "not between"),
+        ("update c db --nodes 1", "its pools are web"),
+        ("update c web --nodes -1", "not between"),
         ("add c db --spot", "only AWS"),
         ("add c db --disk-gib 50", "only AWS"),
         ("add c db --architecture sparc", "allowed values are amd64, arm64"),

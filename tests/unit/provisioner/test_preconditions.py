@@ -56,7 +56,7 @@ def site(tmp_path_factory):
         "certs rotate-ca c",
         "secrets rotate-key c",
         "etcd restore c",
-        "etcd defragment c",
+        "etcd repair c --defragment",
         "os-update c",
         "upgrade c --to 3333333333333333",
     ],

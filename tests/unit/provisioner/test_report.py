@@ -110,12 +110,12 @@ def test_the_command_writes_one_file(tmp_path: pathlib.Path, monkeypatch: pytest
     home = ClusterHome(tmp_path / "home", "dev")
     asyncio.run(join_nodes(home, lambda: asyncio.sleep(0)))
 
-    done = CliRunner().invoke(provision, ["report", "dev", "--output", str(tmp_path / "page.html")])
+    done = CliRunner().invoke(provision, ["diagnose", "dev", "--runs=20", "--output", str(tmp_path / "page.html")])
 
     assert done.exit_code == 0, done.stderr
     assert "Join nodes" in (tmp_path / "page.html").read_text()
     assert [record.event for record in read_entries(home.ledger)] == ["run-begun", "begun", "done", "run-ended"]
-    rejected = CliRunner().invoke(provision, ["report", "dev", "--output", "/proc/no/page.html"])
+    rejected = CliRunner().invoke(provision, ["diagnose", "dev", "--runs=20", "--output", "/proc/no/page.html"])
     assert rejected.exit_code == 1
     assert "cannot write /proc/no/page.html" in rejected.stderr
 

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from provisioner.bundle.versions import ReleaseVersions
 from provisioner.facts import collect_facts
 from provisioner.facts.host_facts import HostFacts
 from provisioner.phases.settings.variables import cgroup_driver
@@ -38,13 +37,7 @@ def test_new_cgroup_v2_nodes_use_systemd_and_existing_nodes_keep_their_driver(
 ) -> None:
     facts = HostFacts(cgroup_version=version, cgroup_driver=collect_facts.cgroup_driver(root_with(tmp_path, files)))
 
-    assert cgroup_driver(facts, "new") == driver
-
-
-def test_a_new_node_of_a_cluster_on_an_old_release_uses_cgroupfs() -> None:
-    facts = HostFacts(cgroup_version=2, releases={"old": ReleaseVersions(), "new": ReleaseVersions(python="3.13.5")})
-
-    assert [cgroup_driver(facts, release) for release in ("old", "new")] == ["cgroupfs", "systemd"]
+    assert cgroup_driver(facts) == driver
 
 
 @pytest.mark.parametrize(

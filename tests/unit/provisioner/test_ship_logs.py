@@ -18,13 +18,11 @@ from inventory.topology import with_services
 from provisioner.actions.describe import ClusterOptions, describe_options
 from provisioner.actions.inventory_file import InventoryFile
 from provisioner.actions.upgrade.steps import is_upgraded
-from provisioner.bundle.versions import UNKNOWN_VERSIONS
-from provisioner.errors import InventoryError, ProvisionError
+from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import FRESH, HostFacts, UnitFacts, units_of
 from provisioner.machines.existing import ExistingMachines
 from provisioner.phases.join_nodes import start_log_shippers
 from provisioner.phases.operator_files import read_operator_files
-from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.progress import JsonProgress
 from provisioner.run import Run
 from provisioner.state import ClusterHome
@@ -40,7 +38,7 @@ def described(to: str) -> ClusterSpec:
     return with_services(dataclasses.replace(spec, logs=LogSettings(to=to)))
 
 
-def running(folder: pathlib.Path, to: str, facts: HostFacts, *, has_program: bool = True) -> Run:
+def running(folder: pathlib.Path, to: str, facts: HostFacts) -> Run:
     home = ClusterHome(folder, "dev")
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     run = Run(spec=described(to), home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
@@ -48,7 +46,6 @@ def running(folder: pathlib.Path, to: str, facts: HostFacts, *, has_program: boo
         transport = FakeTransport(host.name)
         for program in ("systemctl", "sh"):
             transport.answers[program] = lambda argv, stdin: CommandResult(0, "", "")
-        transport.answers["test"] = lambda argv, stdin: CommandResult(int(not has_program), "", "")
         run.transports[host.name], run.facts[host.name] = transport, facts
     return run
 
@@ -70,14 +67,6 @@ async def test_shippers_start_with_a_receiver_and_drop_their_backlog_without_one
     [first, *_] = transport.commands
     assert "systemctl stop log-shipper" in first[-1], "a run that is killed after it would find nothing to stop"
     assert "rm -rf /var/log/pods/.log-shipper" in first[-1]
-
-
-async def test_release_without_the_log_shipper_is_rejected(tmp_path: pathlib.Path) -> None:
-    facts = HostFacts(releases={"old": UNKNOWN_VERSIONS})
-    await require_log_shipper(running(tmp_path, "loki://loki", facts), "old")
-    await require_log_shipper(running(tmp_path, "", facts, has_program=False), "old")
-    with pytest.raises(ProvisionError, match="release old does not support log shipping"):
-        await require_log_shipper(running(tmp_path, "loki://loki", facts, has_program=False), "old")
 
 
 def test_rollback_to_a_release_without_the_log_shipper_is_allowed() -> None:

@@ -102,7 +102,7 @@ def cut_off(home: ClusterHome, verb: str, what: str, typed: str, **arguments: An
         ("converge", "converge c", "cluster c --nodes=3"),
         ("nodes remove", "take c-3 away", "nodes remove c c-3"),
         ("os-update", "bring packages to 4 hosts", "os-update c"),
-        ("etcd replace", "replace c-2", "etcd replace c c-2"),
+        ("etcd replace", "replace c-2", "etcd repair c --replace=c-2"),
         ("etcd repair", "repair etcd", "etcd repair c"),
         ("rotate-key", "rotate the Secret encryption key", "secrets rotate-key c"),
     ],

@@ -30,7 +30,7 @@ def typed_again(command: str) -> str:
         ("provision nodes add --inventory 'my hosts.yaml' ops", "provision nodes add ops '--inventory=my hosts.yaml'"),
         ("provision os-update", "provision os-update"),
         # Per-run options are omitted.
-        ("provision etcd replace ops ops-1 --plan 0123456789ab --json", "provision etcd replace ops ops-1"),
+        ("provision etcd repair ops --plan 0123456789ab --json", "provision etcd repair ops"),
         ("provision destroy ops --yes --forget-unreachable", "provision destroy ops --forget-unreachable"),
     ],
 )

@@ -63,15 +63,8 @@ def test_served_crd_versions_get_an_api_service_unless_built_in() -> None:
     assert list(desired_api_services(definitions, [("apps", "v1")])) == ["v1.g"]
 
 
-def test_metrics_api_has_no_api_service_and_that_of_older_releases_is_deleted_at_startup() -> None:
+def test_metrics_api_has_no_api_service() -> None:
     assert desired_api_services(metrics.definitions(), []) == {}
-    name, spec = "v1beta1.metrics.k8s.io", {"group": "metrics.k8s.io", "version": "v1beta1"}
-    placeholder = {"metadata": {"name": name}, "spec": spec}
-    replaced = {**placeholder, "spec": {**spec, "service": {"namespace": "kube-system", "name": "metrics-server"}}}
-
-    assert next_changes({name: placeholder}, {}, [], [name]).delete == [name]
-    assert not next_changes({name: placeholder}, {}, [], []).delete  # an older server has created it again
-    assert not next_changes({name: replaced}, {}, [], [name]).delete
 
 
 def test_condition_keeps_its_transition_time_while_status_is_unchanged() -> None:
