@@ -9,7 +9,6 @@ import yaml
 from cluster.api.custom_resource import established
 from cluster.api.resources import Resource
 from cluster.dns.clusterset import CLUSTER_LABEL, SERVICE_LABEL
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object, copy_object
 
 GROUP = "multicluster.x-k8s.io"
@@ -47,9 +46,8 @@ def export_definition() -> Object:
     return established(copy_object(definitions()[0]))
 
 
-@for_releases_until("0.1.0")
-def is_outdated(present: Object, wanted: Object) -> bool:
-    """Return whether an earlier release installed this CRD without v1beta1. Its description identifies it."""
+def lacks_v1beta1(present: Object, wanted: Object) -> bool:
+    """Return whether a member has this CRD as 0.1.0 installed it. Its description identifies it."""
     first, *others = present["spec"]["versions"]
     description = schema_of(wanted["spec"]["versions"][0])["description"]
     return not others and first["name"] == "v1alpha1" and schema_of(first).get("description") == description

@@ -19,7 +19,15 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.dns.addresses import node_addresses
 from federation.membership.health import LEAVING, PENDING
-from federation.multicluster.kinds import EXPORTS, IMPORTED, IMPORTS, SERVICE_NAME, definitions, is_outdated, schema_of
+from federation.multicluster.kinds import (
+    EXPORTS,
+    IMPORTED,
+    IMPORTS,
+    SERVICE_NAME,
+    definitions,
+    lacks_v1beta1,
+    schema_of,
+)
 from federation.multicluster.merge import Export
 from federation.multicluster.pod_networks import PodNetwork, pod_cidrs, ranges_of
 from federation.multicluster.port_limits import refused_services
@@ -140,7 +148,7 @@ class MulticlusterMember:
             present = await self.client.get(DEFINITIONS, definition["metadata"]["name"])
         except NotFound:
             return await self.client.create(DEFINITIONS, definition)
-        if is_outdated(present, definition):
+        if lacks_v1beta1(present, definition):
             return await self.client.update(DEFINITIONS, {**present, "spec": definition["spec"]})
         return present
 

@@ -1,9 +1,8 @@
-"""Many volumes that are copied together on real Btrfs file systems, also with a kubelet of Hanse 0.4.0."""
+"""Many volumes that are copied together on real Btrfs file systems."""
 
 import asyncio
 import os
 import signal
-from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -17,7 +16,6 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
 
-RELEASED = "76bce883"
 CLAIMS, DISK = ("one", "two", "three"), ("btrfs", "400M")
 
 
@@ -51,16 +49,12 @@ async def run_pass(east, west, name):
     return sent
 
 
-async def test_passes_send_only_differences_while_either_node_runs_the_last_release(sites, tmp_path):
-    (released := tmp_path / "released").mkdir()
-    sh(f"set -o pipefail; git archive {RELEASED} cluster tests/copies | tar -xC {released}", Path(__file__).parents[2])
-    (released / "tests/__init__.py").touch()
-    east, west = sites
-    assert await run_pass(east, west, "first") > 600_000
-    for number, (site, source) in enumerate([(east, released), (west, released), (east, None), (west, None)]):
+async def test_passes_send_only_differences_also_after_a_restart_of_either_node(sites):
+    assert await run_pass(*sites, "first") > 600_000
+    for number, site in enumerate(sites):
         site.kill()
-        site.start(source)
-        assert await run_pass(east, west, f"copy-{number}") < 30_000
+        site.start()
+        assert await run_pass(*sites, f"copy-{number}") < 30_000
 
 
 async def test_calls_share_a_request_and_fail_separately(sites):

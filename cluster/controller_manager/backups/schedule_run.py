@@ -32,7 +32,6 @@ from cluster.data.backups.catalog import check, prune
 from cluster.data.backups.history.continuity import Break, describe_breaks, visible_breaks, without_backup
 from cluster.data.backups.history.inconsistency import reason_of, remedy_for, why_inconsistent
 from cluster.data.backups.history.lines import Backup, Consistency, last_reported
-from cluster.data.backups.history.repeats import may_confirm
 from cluster.data.backups.schedules import (
     COMPLETE,
     CONSISTENT,
@@ -69,7 +68,6 @@ from cluster.data.kinds import (
     kind_of,
 )
 from cluster.data.repositories.repository import Bucket
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
@@ -147,7 +145,6 @@ class ScheduleRun(Run):
         if not self._status.get("checksSELinux") and await is_upstream(self._client):
             await self._exempt_mounted_claims()
 
-    @for_releases_until("0.4.0")
     async def _exempt_mounted_claims(self) -> None:
         """
         Exempt the claims that an earlier release has mounted for the last backup from the check for SELinux.
@@ -225,7 +222,7 @@ class ScheduleRun(Run):
         """Return the name of the last backup, unless the schedule was edited or a new backup may repair something."""
         is_edited = (condition(self._object, READY) or {}).get("observedGeneration") != self._generation
         has_problem = any(failure_of(self._object, kind) for kind in (READY, CONSISTENT, CONTINUOUS, INTACT))
-        if is_edited or has_problem or not may_confirm(schedule):
+        if is_edited or has_problem:
             return ""
         return str((self._status.get("lastBackup") or {}).get("name", ""))
 

@@ -17,7 +17,6 @@ import msgspec
 from cluster.api.storage.replicas import survival_of
 from cluster.data.applications.workloads import is_replica_claim
 from cluster.data.kinds import CONTENTS, LOST, MAY_BE_EMPTIED, RETAINED
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 
 Time = Annotated[dt.datetime, msgspec.Meta(tz=True)]
@@ -148,7 +147,6 @@ def inherited_patch(claim: Object, old: Object) -> Object:
     return patch
 
 
-@for_releases_until("0.4.0")
 def lacks_marks_of(claim: Object, old: Object) -> bool:
     """Return whether a claim got the volume of `old` from a release that was interrupted before it wrote the marks."""
     identity = contents_of(claim).id

@@ -14,13 +14,11 @@ from cluster.clock import monotonic
 from cluster.data.applications.carrying.rules import kind_stays
 from cluster.data.applications.carrying.table import DEFAULT_ACCOUNT, Way, is_helm_record
 from cluster.data.applications.claim_groups import ClaimGroup, claim_groups
-from cluster.data.applications.finished_jobs import is_finished_job, without_pods
 from cluster.data.applications.objects import HELM_NAME, HELM_NAMESPACE, is_generated
 from cluster.data.applications.unread import UNAVAILABLE, Unread
 from cluster.data.applications.workloads import can_stop, effective_pod, pod_of, replica_claims
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, DEFINITIONS, EXCLUDE, GROUP, kind_of
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.manifests import MODE_LABEL
 from cluster.machinery.objects import Object, annotations_of, kind_name, labels_of, name_of
@@ -211,19 +209,13 @@ async def selected(
     return await asyncio.to_thread(select, listed, selector, also)
 
 
-@for_releases_until("0.3.0")
-def _unable_to_run_again(obj: Object) -> Object:
-    """Return a finished Job without Pods, because an older member would restore it without its status."""
-    return without_pods(obj) if is_finished_job(obj) else obj
-
-
 def select(
     listed: Sequence[Object], selector: Selector, also: Callable[[Object], bool] = lambda _: False
 ) -> list[Object]:
     """Return the objects to copy. A workload is selected by its own labels or by those of its Pods."""
     selecting = {name_of(obj) for obj in listed if kind_of(obj) == "Service" and obj["spec"].get("selector")}
     candidates = [
-        _unable_to_run_again(obj)
+        obj
         for obj in listed
         if not is_generated(obj)
         and not (kind_of(obj) == "Endpoints" and name_of(obj) in selecting)

@@ -58,7 +58,6 @@ from cluster.data.copies.restic.volumes import ClaimSnapshot, Pass, Volumes
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, RESTORING, kind_of, title_of
 from cluster.data.repositories.repository import Repository
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden
@@ -479,9 +478,8 @@ class _Copy:
         groups = only(replace(self._application, objects=objects).groups, snapshots)
         return msgspec.structs.replace(record, objects=objects, groups=groups, snapshots=snapshots)
 
-    @for_releases_until("0.2.0")
     def _stands_alone(self, backup: Backup) -> bool:
-        """Return whether a federation has named the origin without a generation, so that it continues no other."""
+        """Return whether the origin has no generation, as those that 0.2.0 has begun. It continues no other."""
         return bool(self._request.origin) and not backup.generation
 
     async def _parent(self, backup: Backup) -> Backup | None:

@@ -35,12 +35,12 @@ from cluster.data.copies.restic.volumes import ClaimSnapshot, SnapshotId, Volume
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, kind_of
 from cluster.data.repositories.repository import Repository
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.shares.limits import RESTORED_CLAIMS
 
 _RECORD = "backup.json"
+_FLAGS = ("replaced", "unrelated", "superseded", "hooks", "hook_failed")
 _LISTS = ("unread", "lacking", "changed")
 _MAX_CONTENTS_BYTES = 2**20
 _MAX_FORGOTTEN = 200
@@ -60,7 +60,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
     def encode(self) -> bytes:
         content = stored_formats.with_version_header(stored_formats.APPLICATION_BACKUP, msgspec.to_builtins(self))
-        return msgspec.json.encode(content | for_releases_until("0.3.0")({"format": 1}))  # `pods` is optional
+        return msgspec.json.encode(content)
 
 
 class Snapshot(msgspec.Struct, frozen=True):
@@ -136,6 +136,7 @@ class Catalog:
 
 
 def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
+    """Read a record's tags. Up to 0.6.0, `Instant` had a tag of its own, and `replaced` also hid other backups."""
     fields: Object = dict(tag.partition("=")[::2] for tag in snapshot.tags)
     fields.setdefault("until", snapshot.time)  # the record is written after the files have been read
     parts = ("claim", "backup", "sequence", "time")
@@ -157,28 +158,12 @@ def _backup_of(snapshot: Snapshot, claims: list[str]) -> Backup:
     return backup
 
 
-@for_releases_until("0.2.0")
-def _consistency_tags(backup: Backup) -> list[str]:
-    """Return the tags of the level. An older release cannot list a repository with one that it does not know."""
-    if backup.consistency is Consistency.INSTANT:
-        return [f"consistency={Consistency.LIVE}", "instant"]
-    return [f"consistency={backup.consistency}"]
-
-
-@for_releases_until("0.3.0")
-def _needs_hiding(backup: Backup) -> bool:
-    """Return whether an older release must restore the backup only by name, and not take its files for current ones."""
-    return bool(backup.earlier) or not backup.is_in_line
-
-
 def _history_tags(backup: Backup) -> list[str]:
     contents = (
         backup.contents and base64.urlsafe_b64encode(zlib.compress(msgspec.json.encode(backup.contents))).decode()
     )
     values = {
-        "replaced": (backup.replaced or _needs_hiding(backup)) and "true",
-        "unrelated": backup.unrelated and "true",
-        **{field: getattr(backup, field) and "true" for field in ("superseded", "hooks", "hook_failed")},
+        **{field: getattr(backup, field) and "true" for field in _FLAGS},
         "until": backup.until and backup.until.isoformat(),
         "follows": backup.follows and backup.follows.isoformat(),
         **{field: getattr(backup, field) for field in ("sequence", "generation", "parent", "selection", "request")},
@@ -226,7 +211,7 @@ async def write_record(restic: Restic, backup: Backup, record: Record) -> Backup
     data = record.encode()
     if len(data) >= MAX_OUTPUT:
         raise BackupError(f"the objects exceed {MAX_OUTPUT // 2**20} MiB", "Divide the backup with selectors.")
-    tags = [*backup.tags(), "record", f"time={backup.time.isoformat()}", *_consistency_tags(backup)]
+    tags = [*backup.tags(), "record", f"time={backup.time.isoformat()}", f"consistency={backup.consistency}"]
     tags += [f"objects={count}", f"bytes={size}", *_history_tags(backup)]
     tags += [f"claim={claim}:{snapshot.id}" for claim, snapshot in record.snapshots.items()]
     await restic.write_file(f"{SCRATCH}/{_RECORD}", data)

@@ -77,7 +77,6 @@ from cluster.data.kinds import (
     title_of,
 )
 from cluster.data.repositories.repository import PASSWORD, Repository
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import format_time
@@ -305,12 +304,9 @@ def _saved_claims(record: Record) -> list[Object]:
 
 
 def was_set_aside_by(claim: Object, restore_id: str) -> bool:
-    annotations = annotations_of(claim)
-    return annotations[SET_ASIDE_BY] == restore_id if SET_ASIDE_BY in annotations else _reason_names(claim, restore_id)
-
-
-@for_releases_until("0.3.0")
-def _reason_names(claim: Object, restore_id: str) -> bool:
+    """Return whether this restore has set the claim aside. Up to 0.3.0, only the claim's reason named the restore."""
+    if SET_ASIDE_BY in annotations_of(claim):
+        return annotations_of(claim)[SET_ASIDE_BY] == restore_id
     return annotations_of(claim).get(RETAINED_REASON, "").endswith(f"the restore {restore_id}")
 
 

@@ -22,7 +22,6 @@ from cluster.data.drills.recovery import NotReady, Point, Recovery
 from cluster.data.errors import BackupError
 from cluster.data.kinds import is_drill_namespace
 from cluster.data.repositories.repository import Repository
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time, parse_time
@@ -90,10 +89,7 @@ async def _start(client: ApiClient, recovery: Recovery, temporary: Object, keep:
     async def why_ended() -> str:
         with contextlib.suppress(ApiError):  # the recovery's own requests report an unavailable cluster
             if not await _exists(client, temporary):
-                why = f"namespace {name} was deleted while the preview started. Either another preview has replaced it"
-                return why + for_releases_until("0.3.0")(
-                    ", or the cluster runs Hanse 0.3.0 or earlier, which keeps no previews and needs an upgrade"
-                )
+                return f"namespace {name} was deleted while the preview started. Another preview may have replaced it"
         return ""
 
     try:

@@ -15,7 +15,6 @@ from cluster.data.applications.scheduling.expected_pods import MAX_PODS
 from cluster.data.backups.validation import fault_in_summary
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS, EXCLUDE, GROUP, STANDBY, kind_of, title_of
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_micro_time
@@ -124,13 +123,7 @@ class StandbyCopy(msgspec.Struct, frozen=True, kw_only=True):
 
     def encode(self) -> bytes:
         content = msgspec.to_builtins(self, enc_hook=format_micro_time)  # for the datetime class of virtual time
-        content = stored_formats.with_version_header(stored_formats.STANDBY_COPY, content)
-        return msgspec.json.encode(content | self._oldest_format())
-
-    @for_releases_until("0.4.0")
-    def _oldest_format(self) -> dict[str, int]:
-        """Return the header with which an older member can read the record for its drills."""
-        return {"format": 3} if self.earlier or self.renamed else {"format": 1}
+        return msgspec.json.encode(stored_formats.with_version_header(stored_formats.STANDBY_COPY, content))
 
     @property
     def saved(self) -> list[Object]:

@@ -52,7 +52,6 @@ from cluster.data.standbys.record import (
 from cluster.data.standbys.scheduling import SiteReader
 from cluster.data.standbys.seeds import SELECTED_NODE
 from cluster.data.waiting import for_each, wait_until
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from cluster.machinery.timestamps import format_time
@@ -316,9 +315,8 @@ class StandbyStorage:
         await return_to_owners(client, namespace, owners)
         await restore_objects(client, namespace, copy.saved, report, replace=True)
 
-    @for_releases_until("0.4.0")
     async def _complete_marks(self, claim: Object, contents: Contents) -> None:
-        """Record the contents of a claim whose renaming was interrupted after it got its volume."""
+        """Record the contents of a claim whose renaming 0.4.0 or earlier has left unfinished in the member."""
         if not contents_of(claim).ancestors:
             await set_contents(self.client, claim, contents)
 

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.api.records.operation import Operation
@@ -76,8 +75,6 @@ class ReplicaReading:
     """What still prevents its start."""
     contents: dict[str, str] | None = None
     """The identity of each claim that has its files. None before the start."""
-    created: str = ""
-    """When the newest of those claims was created."""
     unready: str = ""
     dead_node: str = ""
 
@@ -87,14 +84,7 @@ class ReplicaReading:
             return ""
         used = (name for name in replica.contents if declared.uses(name))
         changed = [name for name in used if self.contents.get(name) != replica.contents[name]]
-        if changed:
-            return f"claim {changed[0]} has lost its data"
-        return "a claim was replaced" if self._is_newer_than(replica) else ""
-
-    @for_releases_until("0.3.0")
-    def _is_newer_than(self, replica: Replica) -> bool:
-        """Return whether a claim was created after a replica without recorded identities was last fresh."""
-        return not replica.contents and "" < replica.fresh_time < self.created
+        return f"claim {changed[0]} has lost its data" if changed else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

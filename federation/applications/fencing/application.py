@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable, Sequence
 
 from cluster.data.kinds import SESSION
 from cluster.data.leases.fences import Fence
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.labels import Selector, selector_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest
@@ -16,9 +15,6 @@ from federation.dns.routes import path_rules
 from federation.placement.rollout.traffic import pod_selectors
 from federation.placement.volumes.patterns import as_pattern, claims_of, is_opaque, owner_of
 from federation.placement.workloads import pod_template
-
-_OF_JOBS = for_releases_until("0.3.0")(",batch.kubernetes.io/job-name")
-"""A CronJob has no selector, and other Pods may have its labels. Later nodes know its Pods by their owners."""
 
 
 def followed_schedule(placement: Object) -> str:
@@ -49,13 +45,15 @@ def _may_have_pods(template: Object) -> bool:
 
 def pod_selector(template: Object) -> str:
     """Return a selector of the workload's Pods, or an empty string."""
+    if template["kind"] == "CronJob":  # other Pods may have its labels, so the nodes know its Pods by their owners
+        return ""
     selector, labels = (template.get("spec") or {}).get("selector"), _pod_labels(template)
     try:
         is_structured = labels and isinstance(selector, dict) and selector.keys() & {"matchLabels", "matchExpressions"}
         if is_structured:
             return str(selector_of(selector))
         text = str(Selector.from_labels(labels))
-        return text and str(Selector.parse(text + _OF_JOBS * (template["kind"] == "CronJob")))
+        return text and str(Selector.parse(text))
     except (BadRequest, ValueError, TypeError, AttributeError):
         return ""  # a custom kind gives these fields another meaning
 

@@ -94,7 +94,6 @@ async def read_replica(member: ApiClient, state: DataState, situation: Situation
     return ReplicaReading(
         origin=state.origin,
         contents={name_of(claim.manifest): claim.identity for claim in claims},
-        created=max((claim.manifest["metadata"]["creationTimestamp"] for claim in claims), default=""),
         unready=f"Pod {name_of(unready)} {why_not_ready(unready, inventory.dead_nodes)}" if unready else "",
         dead_node=dead and f"node {dead} is not ready",
     )

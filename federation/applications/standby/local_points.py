@@ -3,17 +3,14 @@
 import logging
 from collections.abc import Sequence
 
-from cluster.data.copies.instant.copies import InstantCopies, Unavailable
+from cluster.data.copies.instant.copies import InstantCopies
 from cluster.data.errors import BackupError
 from cluster.data.standbys.record import StandbyCopy
 from cluster.data.standbys.series import LOCAL_TIME
 from cluster.data.waiting import for_each
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
-
-_KEEPS_NONE = for_releases_until("0.4.0")(Unavailable)
 
 
 async def keep_locally(
@@ -33,8 +30,6 @@ async def keep_locally(
                     await source.drop(claim, copy.name)
                 elif copy.name == previous.copy_of(claim) and copy.name in wanted:
                     await source.keep(claim, copy.name, percent, int(LOCAL_TIME.total_seconds()))
-        except _KEEPS_NONE as error:
-            log.debug("claim %s keeps no recovery points: %s", claim, error)
         except (BackupError, ApiError) as error:
             log.info("claim %s cannot keep a recovery point: %s", claim, error)
 

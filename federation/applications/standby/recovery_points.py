@@ -9,7 +9,7 @@ import msgspec
 
 from cluster.clock import utc_now
 from cluster.data.copies.copiers.instant import STANDBY_PREFIX, InstantCopier
-from cluster.data.copies.instant.copies import OLD_KUBELET, InstantCopies
+from cluster.data.copies.instant.copies import InstantCopies
 from cluster.data.errors import BackupError
 from cluster.data.standbys.provision import Wanted, provide
 from cluster.data.standbys.record import StandbyCopy
@@ -51,13 +51,9 @@ async def record_copy(
     if previous is not None and settings is not None and replaced:
         await storage.write(copy)
         standby_claims = await storage.own_claims_with(dict.fromkeys(replaced, previous))
-        try:
-            for name, standby_claim in standby_claims.items():
-                await storage.copies.make_expendable(
-                    name_of(standby_claim), previous.copy_of(name), settings.recovery_percent
-                )
-        except OLD_KUBELET:  # it could not limit their space
-            wanted = []
+        for name, standby_claim in standby_claims.items():
+            copy_name = previous.copy_of(name)
+            await storage.copies.make_expendable(name_of(standby_claim), copy_name, settings.recovery_percent)
     with contextlib.suppress(BackupError):  # a node that is down may still have them
         wanted = await storage.existing(wanted)
     await storage.write(copy, wanted)

@@ -6,7 +6,6 @@ from cluster.api.resources import NAMESPACES, Resource, by_kind
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.changes.saved_objects import unmanaged_keys
 from cluster.data.kinds import KEYED_KINDS
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -111,9 +110,8 @@ async def _reason_to_retain(
     return f"it {cause}" if kind in DATA_KINDS and not requested else ""
 
 
-@for_releases_until("0.1.0")
 async def _set_retain_policy(member: ApiClient, resource: Resource, live: Object) -> None:
-    """Change a StatefulSet that still has `whenDeleted: Delete`, or its controller restores the owner references."""
+    """Replace `whenDeleted: Delete`, as in a copy that 0.1.0 wrote. It would restore the claims' owners."""
     if has_claims(live) and (live["spec"].get(POLICY_FIELD) or {}).get("whenDeleted") == DELETE:
         change = {"spec": {POLICY_FIELD: {"whenDeleted": RETAIN}}}
         await member.patch(resource, live["metadata"]["name"], change, namespace=live["metadata"]["namespace"])

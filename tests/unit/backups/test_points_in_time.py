@@ -36,11 +36,10 @@ OLD = copy("standby-1-old", 3, "a", "b")
 MIXED = copy("standby-1-new", 9, "a").with_earlier(OLD.part("b"))
 
 
-def test_an_earlier_release_reads_only_what_it_understands():
-    assert [json.loads(each.encode())["format"] for each in (OLD, MIXED)] == [1, 3]
+def test_a_record_is_read_also_in_its_first_format():
     assert decode_copy(MIXED.encode(), "the record") == MIXED
     released = {key: value for key, value in json.loads(OLD.encode()).items() if value not in ([], {})}
-    assert decode_copy(json.dumps(released).encode(), "the record") == OLD
+    assert decode_copy(json.dumps(released | {"format": 1}).encode(), "the record") == OLD
 
 
 def test_a_claim_keeps_the_name_and_the_age_of_its_own_copy():

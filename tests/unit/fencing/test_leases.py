@@ -306,8 +306,7 @@ def test_a_fence_covers_the_pods_of_the_workloads_and_all_that_mount_their_claim
     covering = fence_for(Grant("shop", "db", "one"), SCHEDULE, [database, *others], PlacedData())
 
     labels = database["spec"]["selector"]["matchLabels"]
-    of_job = {"batch.kubernetes.io/job-name": "other-1"}
-    assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), pod(job="report", **of_job))))
+    assert all(map(covering.covers, (pod(**labels), pod("data-db-12"), owned_by("Job", "other-29000000"))))
     assert not covering.covers(pod(job="report"))
     backup = pod("data-db-0", **{"backup.hanse.io/session": "hanse-backup"})
     assert not any(map(covering.covers, (backup, pod("data-db-admin"), pod(namespace="other", **labels), pod())))

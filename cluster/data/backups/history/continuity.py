@@ -19,7 +19,6 @@ from cluster.data.applications.contents import (
 from cluster.data.applications.operated_claims import custom_owner
 from cluster.data.backups.history.lines import Backup, last_reported
 from cluster.data.kinds import CONTENTS, RESTORED, RESTORING
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of, name_of
 
 
@@ -150,7 +149,6 @@ def _continues(contents: Contents, parent: Backup, known: Collection[str]) -> bo
     return False
 
 
-@for_releases_until("0.2.0")
 def _was_restored(claim: Object, backup: Backup) -> bool:
     """Return whether a claim was restored from this backup by a release that recorded only its name."""
     annotations = annotations_of(claim)

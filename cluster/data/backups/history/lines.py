@@ -13,12 +13,10 @@ import datetime as dt
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Annotated
 
 import msgspec
 
 from cluster.data.applications.contents import UNKNOWN, Contents, Time
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object
 
 _NEVER = dt.datetime.min.replace(tzinfo=dt.UTC)
@@ -56,7 +54,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     bytes: int = 0
     sequence: int = 0
     """0 in a backup of Hanse 0.2.0 or earlier, which also has none of the following fields."""
-    follows: Annotated[Time | None, for_releases_until("0.2.0")] = None
+    follows: Time | None = None
     """The time of the latest backup without a sequence number that the repository had."""
     generation: int = 0
     superseded: bool = False
@@ -139,7 +137,6 @@ def numbered(backup: Backup, backups: Sequence[Backup], after: int = 0) -> Backu
     return msgspec.structs.replace(backup, sequence=sequence, follows=follows, superseded=superseded)
 
 
-@for_releases_until("0.2.0")
 def _has_generation(backup: Backup) -> bool:
     """Return whether the backup records its generation. One that does not may belong to a later period."""
     return backup.sequence > 0

@@ -12,19 +12,12 @@ import msgspec
 
 from cluster.data.backups.history.lines import Backup
 from cluster.data.kinds import CLAIMS, FEDERATION, SCHEDULES
-from cluster.earlier_releases import for_releases_until
-from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.objects import Object
 
 READS_CONFIRMATIONS = f"{FEDERATION}reads-confirmations"
-"""Annotation that a federation sets on a member's BackupSchedule if it notices a new time of the same backup."""
+"""Annotation of a federation's BackupSchedule, without which a member of 0.6.0 confirms no backup."""
 _BOOKKEEPING = ("resourceVersion", "managedFields")
 _BUSY_KINDS = {(kind.api_version, kind.kind) for kind in (SCHEDULES, CLAIMS)}
-
-
-@for_releases_until("0.4.0")
-def may_confirm(schedule: Object) -> bool:
-    """Return False under an older federation, for which the backup would grow too old for an automatic failover."""
-    return not schedule["spec"].get("origin") or READS_CONFIRMATIONS in annotations_of(schedule)
 
 
 def fingerprint_of(backup: Backup, objects: Iterable[Object], claims: Mapping[str, str]) -> str:

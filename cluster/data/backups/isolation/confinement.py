@@ -113,8 +113,8 @@ async def _why_silent(probe: Probe, name: str, address: str, dns: ClusterDns) ->
             return f"the drill's CoreDNS did not start: {error.why}"
     if not await Wait(_ANSWER_SECONDS).last_obstacle(is_silent):
         return ""
-    needed = "CoreDNS 1.8.4 or later" if dns.coredns else "nodes with a later release than Hanse 0.4.0"
-    return f"the drill's name server, which needs {needed}, did not answer"
+    advice = ". It needs CoreDNS 1.8.4 or later" if dns.coredns else ""
+    return f"the drill's name server did not answer{advice}"
 
 
 async def _copy_limits(client: ApiClient, source: str, name: str, own_objects: Sequence[Object]) -> None:

@@ -37,7 +37,6 @@ from cluster.data.copies.instant.exchanges import Exchanges, Failure
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, COPY_FIRST
 from cluster.data.waiting import for_each
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import annotations_of, is_ready, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden, NotFound, ServiceUnavailable, from_status
 from cluster.machinery.url_paths import url_path
@@ -128,11 +127,6 @@ class LocatedVolume:
 
 class Unavailable(BackupError):
     """A claim cannot have instant copies."""
-
-
-OLD_KUBELET = for_releases_until("0.3.0")(Unavailable)
-"""What a survey, or a request to make a copy expendable, raises if the kubelet does not know it."""
-_NO_BATCHES = for_releases_until("0.4.0")(Unavailable)
 
 
 class Unreachable(BackupError):
@@ -234,26 +228,23 @@ class InstantCopies:
 
     async def has(self, claim: str, name: str) -> bool:
         exchanges = None if self._has_received else self._exchanges  # after a transfer, the listing is needed anyway
-        if exchanges is not None and (surveyed := await self._survey(exchanges, claim, name)):
-            return surveyed[0]
+        if exchanges is not None:
+            return (await self._survey(exchanges, claim, name))[0]
         return name in await self.names(claim)
 
     async def is_unchanged(self, claim: str, name: str) -> bool:
         """Return whether the claim is known to have the files of its copy, at some time after this call began."""
-        surveyed = await self._survey(self._exchanges or Exchanges(), claim, name)
-        return surveyed is not None and surveyed[1]
+        return (await self._survey(self._exchanges or Exchanges(), claim, name))[1]
 
-    async def _survey(self, exchanges: Exchanges, claim: str, name: str) -> tuple[bool, bool] | None:
+    async def _survey(self, exchanges: Exchanges, claim: str, name: str) -> tuple[bool, bool]:
+        """Return whether the claim has the copy, and whether it has not changed since."""
         volume = await self._volume(claim)
 
         async def request(entries: Sequence[str]) -> list[tuple[bool, bool]]:
             survey = await self._request("GET", node_path(volume.node, "survey"), _Survey, copies=",".join(entries))
             return [(entry in survey.present, entry in survey.unchanged) for entry in entries]
 
-        try:
-            return await exchanges.ask((self._client, volume.node, "survey"), f"{volume.name}/{name}", request)
-        except OLD_KUBELET:
-            return None
+        return await exchanges.ask((self._client, volume.node, "survey"), f"{volume.name}/{name}", request)
 
     async def complete(self, claims: Iterable[str]) -> list[Copy]:
         """Return the copies that all claims have, oldest first. An interrupted update leaves others."""
@@ -390,16 +381,15 @@ class InstantCopies:
             except BackupError as error:
                 return error
 
-        if len(calls) > 1:
-            with contextlib.suppress(_NO_BATCHES):
-                replies = await self._request("PUT", node_path(node, "batch"), list[Reply], msgspec.json.encode(calls))
-                if len(replies) != len(calls):
-                    raise BackupError(f"node {node} has answered {len(replies)} of {len(calls)} requests")
-                return [
-                    each.body if each.code == HTTPStatus.OK else _failure(node, from_status(each.body, each.code))
-                    for each in replies
-                ]
-        return await for_each(calls, separately)
+        if len(calls) == 1:
+            return [await separately(calls[0])]
+        replies = await self._request("PUT", node_path(node, "batch"), list[Reply], msgspec.json.encode(calls))
+        if len(replies) != len(calls):
+            raise BackupError(f"node {node} has answered {len(replies)} of {len(calls)} requests")
+        return [
+            each.body if each.code == HTTPStatus.OK else _failure(node, from_status(each.body, each.code))
+            for each in replies
+        ]
 
     async def _request(self, method: str, path: str, kind: type[T], body: bytes | None = None, /, **params: str) -> T:
         node = path.split("/")[4]

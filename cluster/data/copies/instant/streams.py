@@ -20,7 +20,7 @@ from cluster.machinery.status_errors import ServiceUnavailable, from_status
 from cluster.net.connection_errors import why
 
 READY, KEEP_OPEN = "ready", "keepOpen"
-"""The kubelet sends the first only if the request had the second as a parameter. Hanse 0.3.0 never does."""
+"""The kubelet sends the first only if the request had the second as a parameter."""
 _MESSAGE_BYTES = 256 * 1024
 _ERROR_LENGTH = 1000
 _IDLE_SECONDS, _ANSWER_SECONDS, _MOST_IDLE = 30.0, 2.0, 8

@@ -12,12 +12,11 @@ from cluster.api.pod_references import containers_of
 from cluster.data.applications.workloads import mounted_claims
 from cluster.data.errors import BackupError
 from cluster.data.kinds import GROUP
-from cluster.earlier_releases import for_releases_until
 from cluster.machinery.objects import Object, annotations_of
 
 MAY_BE_RELABELED = f"{GROUP}/may-be-relabeled"
 """Annotation that, set to "true", says that the SELinux labels of a claim's files do not matter to its Pods."""
-COPIED_UNCHECKED = for_releases_until("0.4.0")(f"{GROUP}/copied-unchecked")
+COPIED_UNCHECKED = f"{GROUP}/copied-unchecked"
 """Annotation with the UID of a claim that was backed up before the check existed. It exempts no copy of the claim."""
 GUARD, _LABELED = "check-selinux", 78
 """The init container, and its exit code if the runtime has given it a level with categories."""

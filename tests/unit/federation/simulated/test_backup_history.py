@@ -193,8 +193,6 @@ async def test_backups_of_the_other_claims_continue_and_keep_the_last_good_files
         (message,) = [each["message"] for each in east.status["conditions"] if each["type"] == "Continuous"]
         assert f"Backup {good['earlierBackup']} has the last good files, and claim {SECOND}" in message
         assert saved(bucket).keys() == {good["earlierBackup"], good["name"]}
-        # Hanse 0.3.0 does not know the tag `earlier`, so it must not choose such a backup by itself.
-        assert all("replaced=true" in each.tags for each in bucket.snapshots() if "earlier=" in " ".join(each.tags))
 
         await delete_backup(east.client, NAMESPACE, REPOSITORY, good["earlierBackup"])
         status = await west.restore()

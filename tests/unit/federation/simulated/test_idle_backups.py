@@ -42,8 +42,8 @@ async def test_each_change_and_each_day_gets_one_backup(tmp_path):
         assert (await backups_so_far(), east.status["backupCount"]) == (5, 2)
 
 
-@pytest.mark.parametrize("spec", [{"consistency": "Hooks"}, {"consistency": "Stopped"}, {"origin": "east-1"}], ids=str)
-async def test_nothing_is_confirmed_with_hooks_or_stops_or_for_an_older_federation(tmp_path, spec):
+@pytest.mark.parametrize("spec", [{"consistency": "Hooks"}, {"consistency": "Stopped"}], ids=str)
+async def test_nothing_is_confirmed_with_hooks_or_stops(tmp_path, spec):
     async with idle_site(tmp_path, **spec) as (_, east):
         await east.backups(2)
         assert east.status["lastBackup"]["sequence"] == 3
