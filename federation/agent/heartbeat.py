@@ -52,11 +52,7 @@ async def announce_restart(federation: ApiClient, member: ApiClient, cluster: st
 
 
 async def update_lease(federation: ApiClient, cluster: str, excuse: Miss | None, rejected: Callable[[], None]) -> str:
-    """
-    Renew the Lease, or only annotate it with the excuse. Return an error message, or an empty string on success.
-
-    An older federation ignores the annotation, and would take a renewal for a sign of health.
-    """
+    """Renew the Lease, or only annotate it with the excuse. Return an error message, or an empty string."""
     now = format_micro_time(utc_now())
     lease = lease_of(cluster, now)
     annotations = {EXCUSE: excuse and excuse_text(excuse, now)}

@@ -96,8 +96,6 @@ class LastWrites:
             return await self._save_for_undoing(cluster) if (cluster := undoing_cluster(state, point)) else DONE
         if choice is not None and choice.uses_copy:
             return await self._hand_over_copy(choice.cluster)
-        if state.cluster in decider.situation.outdated:  # only an operation that gives up the last writes gets here
-            return DONE
         if isinstance(backup := await self._take_last_backup(), Outcome):
             return backup
         unread = backup.earlier.keys() - (choice.earlier if choice else ())

@@ -15,6 +15,7 @@ from cluster.data.applications.inventory import Inventory, InventoryReader
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Key, Object, name_of
+from cluster.problems import Problem
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.current_copies import current_copies
 from federation.api.records.state import DataState, Group
@@ -270,7 +271,7 @@ class ApplicationData(ApplicationStates):
             is_isolated=self.fleet.isolated(),
             last_contact=self._last_contact(state.cluster),
             login_problem=credential_problem(source) if source else None,
-            outdated={name_of(each): old for each in self.clusters.list() if (old := upgrade_problem(each))},
+            outdated=self._outdated(ref),
             repository=self._overridden(schedule, state.cluster)["spec"]["repository"]["url"] if source else "",
             with_claims=self._clusters_with(filter(has_pods, with_data)) or self._clusters_with(with_data),
             with_workloads={
@@ -316,6 +317,12 @@ class ApplicationData(ApplicationStates):
             checks=self.checks_of(key),
             evidence=self.evidence(key),
         )
+
+    def _outdated(self, schedule: Ref) -> dict[str, Problem]:
+        """Return the members that are too old. An operation that chose one before the upgrade may finish there."""
+        chosen = {operation.status.target for operation in self.operations.on(schedule)}
+        clusters = (cluster for cluster in self.clusters.list() if name_of(cluster) not in chosen)
+        return {name_of(cluster): problem for cluster in clusters if (problem := upgrade_problem(cluster))}
 
     def _exposing(self, schedule: Key) -> list[Object]:
         """Return the namespace's objects that can have host names."""

@@ -29,7 +29,7 @@ def renewed_lease(now: dt.datetime) -> Object:
 
 
 def silent_controller(lease: Object | None, now: dt.datetime) -> Problem | None:
-    """Return a hold for every application if the Lease has expired. A federation of 0.5.0 or earlier has no Lease."""
+    """Return a hold for every application if the Lease has expired."""
     renewed = ((lease or {}).get("spec") or {}).get("renewTime")
     if not renewed or (now - parse_time(renewed)).total_seconds() <= LEASE_SECONDS:
         return None

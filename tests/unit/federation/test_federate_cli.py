@@ -193,6 +193,8 @@ def test_status_formats_ages_and_counts_for_humans() -> None:
         "cordoned": False,
         "taints": [],
         "version": "v1.36.2",
+        "hanseVersion": "0.7.0",
+        "agentVersion": "0.6.0",
     }
     cluster |= {"nodes": {"ready": 2, "total": 2}, "since": "2026-12-01T10:00:00Z"}
     placements = {"total": 1, "applied": 1, "pending": 0, "conflict": 0, "failed": 0, "deleting": 0}
@@ -202,8 +204,8 @@ def test_status_formats_ages_and_counts_for_humans() -> None:
     found["dns"] = {"records": 2, "recordSets": 1, "stale": 0, "failing": 0}
     shown = list(format_status(found, dt.datetime(2026, 12, 1, 10, 4, 30, tzinfo=dt.UTC)))
     assert [line.split() for line in shown[2:4]] == [
-        ["CLUSTER", "PHASE", "VERSION", "NODES", "FOR"],
-        ["west", "Unreachable", "v1.36.2", "?/2", "4m30s"],
+        ["CLUSTER", "PHASE", "VERSION", "NODES", "FOR", "HANSE"],
+        ["west", "Unreachable", "v1.36.2", "?/2", "4m30s", "0.7.0,", "agent", "0.6.0"],
     ]
     assert "Placements: 1 object; 1 applied" in shown[4]
     assert "2 records of 1 Service;" in shown[5]
