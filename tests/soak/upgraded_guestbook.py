@@ -71,8 +71,8 @@ class Upgrade:
         self.old.use_cache(self.cache)
         for site in (guestbook.west, guestbook.east):
             self.old.must("upgrade", site.name)
-            guestbook.wait_for_new_copy(guestbook.west)
-            guestbook.wait_until_protected(guestbook.east)
+        guestbook.wait_for_new_copy(guestbook.west)  # a member that is too old sends and gets none
+        guestbook.wait_until_protected(guestbook.east)
 
     def lose_the_site(self, writes: Sequence[Write]) -> None:
         """Cut the power of `east`, and require that `west` continues from its copy."""
