@@ -9,7 +9,7 @@ from provisioner.phases.connect import connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.releases import read_release_state
 from provisioner.run import Run
-from provisioner.state import CLUSTER
+from provisioner.state import CLUSTER, ClusterHome
 
 
 def known_version(run: Run) -> str:
@@ -43,15 +43,21 @@ async def require_supported(run: Run, *, is_repair: bool) -> None:
     upgrade = f"`{home.command('upgrade')}`" + ("" if home.kind == CLUSTER else " or `federate upgrade`")
     next_step = f"Run {upgrade} first."
     if is_repair:
-        next_step += (
-            f" Before that, remove a lost worker with `{home.command('nodes remove')} HOST --dead`. If the upgrade is "
-            f"not possible, `{home.command('etcd restore')} --from-data-dir MASTER` upgrades the {home.kind} and keeps "
-            "its data. Add --without for each lost host."
-        )
+        remove = f"{home.command('nodes remove')} HOST --dead"
+        next_step += f" Before that, remove a lost worker with `{remove}`. {upgrade_by_restore(home)}"
     raise InventoryError(
         f"{home.kind} {home.name} runs Hanse {version}",
         why=f"Hanse {VERSION} works with {PREVIOUS} and later",
         next_step=f"{next_step} Nothing has been changed.",
+    )
+
+
+def upgrade_by_restore(home: ClusterHome) -> str:
+    """Return the advice for a release without templates whose upgrade cannot run or finish."""
+    return (
+        f"If a master is lost, or nothing else helps, run `{home.command('etcd snapshot')}` and then "
+        f"`{home.command('etcd restore')}`, which also upgrades the {home.kind}. Add --without for each lost host. If "
+        "etcd has no quorum, restore with --from-data-dir instead."
     )
 
 

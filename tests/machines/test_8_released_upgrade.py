@@ -55,8 +55,9 @@ def test_old_cluster_that_has_lost_a_master_is_upgraded_by_a_restore(operator, t
         lost = f"{OLD}-2" if kept == f"{OLD}-3" else f"{OLD}-3"
         cluster.must("machines", "kill", OLD, lost)
 
-        assert "--from-data-dir" in cluster.require_refused("0.1.0", "nodes", "replace", OLD, lost, "--dead")
-        cluster.must("etcd", "restore", OLD, f"--from-data-dir={kept}", f"--without={lost}")
+        assert "Add --without" in cluster.require_refused("0.1.0", "nodes", "replace", OLD, lost, "--dead")
+        cluster.must("etcd", "snapshot", OLD)
+        cluster.must("etcd", "restore", OLD, f"--without={lost}")
         cluster.must("nodes", "replace", OLD, lost, "--dead")
 
         assert f"Hanse {VERSION}," in cluster.must("status", OLD)

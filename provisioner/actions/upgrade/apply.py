@@ -58,7 +58,7 @@ from provisioner.releases import (
 )
 from provisioner.run import Run
 from provisioner.upgrades.steps import conversions_from, convert_objects
-from provisioner.upgrades.version_check import known_version
+from provisioner.upgrades.version_check import known_version, upgrade_by_restore
 
 
 class RolledBackError(ProvisionError):
@@ -322,10 +322,7 @@ def _versions_of_members(run: Run) -> set[str]:
 
 
 def _ways_forward(run: Run) -> str:
-    return (
-        f"Fix the cause, then run `{run.home.command('upgrade')}` again. If a master is lost, "
-        f"`{run.home.command('etcd restore')} --from-data-dir MASTER --without HOST` finishes the upgrade without it."
-    )
+    return f"Fix the cause, then run `{run.home.command('upgrade')}` again. {upgrade_by_restore(run.home)}"
 
 
 def _etcd_moved_error(run: Run, failure: ProvisionError) -> EtcdMovedError:
