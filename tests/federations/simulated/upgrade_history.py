@@ -24,6 +24,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import name_of
 from cluster.version import PREVIOUS, VERSION, is_too_old
 from federation.api.resources import CLUSTER_REMEDIES, CLUSTERS, DNS_RECORD_SETS
+from federation.controllers.watch_members import FACTS_INTERVAL
 from federation.errors import FederateError
 from federation.host import control_plane
 from federation.host.home import FederationConfig, Home
@@ -57,8 +58,7 @@ class Fleet:
         self.own_version = SUPPORTED[0]
         self.versions = dict.fromkeys(stack.members, SUPPORTED[0])
         self.releases = {name: chance.choice(RELEASES) for name in stack.members}
-        for name, release in self.releases.items():
-            run_release(stack.members[name], release)
+        runner.run(self._install_releases())
         self.story: list[str] = []
         self._wrong: set[str] = set()
         self._serving: set[str] = set()
@@ -68,6 +68,11 @@ class Fleet:
         self._faults: set[tuple[str, str, str]] = set()
         """The command of `provision`, the member and the version with which it fails."""
         self._steps_until_kill = 0
+
+    async def _install_releases(self) -> None:
+        for name, release in self.releases.items():
+            run_release(self._stack.members[name], release)
+        await asyncio.sleep(FACTS_INTERVAL)
 
     def tell(self, text: str) -> None:
         self.story.append(f"{time.monotonic():7.1f} {text}")

@@ -10,12 +10,11 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import click
 import psutil
 import pytest
 from click.testing import CliRunner
 
-from federation.cli import federate, service_gateway
+from federation.cli import federate
 from federation.cli.control_plane import format_problems, format_status
 from federation.errors import FederateError
 from federation.host import control_plane
@@ -239,27 +238,10 @@ def test_check_prints_each_problem_with_its_next_step() -> None:
     ]
 
 
-@pytest.mark.parametrize(
-    ("words", "disable", "expected"),
-    [
-        ("", False, ("status", ())),
-        ("status", False, ("status", ())),
-        ("east west", False, ("enable", ("east", "west"))),
-        ("enable status", False, ("enable", ("status",))),
-        ("disable east", False, ("disable", ("east",))),
-        ("east", True, ("disable", ("east",))),
-    ],
-)
-def test_service_gateway_actions(words, disable, expected):
-    assert service_gateway._action(tuple(words.split()), disable=disable, has_settings=False) == expected
-
-
-@pytest.mark.parametrize(
-    ("words", "has_settings"), [("", True), ("enable", False), ("status east", False), ("disable east", True)]
-)
-def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, has_settings):
-    with pytest.raises(click.UsageError):
-        service_gateway._action(tuple(words.split()), disable=False, has_settings=has_settings)
+@pytest.mark.parametrize("words", ["--replicas=1", "--disable", "east --disable --replicas=1"])
+def test_incomplete_or_contradictory_gateway_arguments_are_rejected(words, tmp_path):
+    rejected = CliRunner().invoke(federate, ["service-gateway", *words.split()], env={"HANSE_HOME": str(tmp_path)})
+    assert (rejected.exit_code, "Usage:" in rejected.output) == (2, True)
 
 
 @pytest.mark.parametrize(
