@@ -69,11 +69,6 @@ def _fields_added(content: Content) -> Content:
     return content
 
 
-def _move_as_operation(record: Content) -> Content:
-    """The first format was a ConfigMap. Its move may have stopped the source at any stage, because it could rerun."""
-    return {**record, "journalStage": record.get("stage", "Clearing"), "hasStopped": True, "privileged": None}
-
-
 def _options_as_edits(record: Content) -> Content:
     """Format 2 stores each option in its own field, and a version number instead of the defaults."""
     rest = dict(record)
@@ -191,7 +186,7 @@ IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup", (_fields_added,))
 STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 6)
 """These two are written as format 1 whenever Hanse 0.3.0, which other members may run, reads them correctly."""
-MOVE = Format("the record of a move", (_move_as_operation,))
+MOVE = Format("the record of a move", (_fields_added,))
 VOLUME_MOVE = Format("the record of a move of volumes")
 REPLICATED_VOLUME = Format("the record of a replicated volume")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))

@@ -1,7 +1,7 @@
 """
 Plans a Job that has finished. It goes where workloads may look for it, and does not run there. Pure.
 
-Such a copy has a parallelism of zero, so even the agent of an earlier release starts no Pod.
+Such a copy has a parallelism of zero, so it starts no Pod.
 """
 
 from collections.abc import Collection, Sequence

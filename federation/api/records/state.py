@@ -4,7 +4,6 @@ from enum import StrEnum
 
 import msgspec
 
-from cluster.earlier_releases import for_releases_until
 from cluster.problems import Problem
 from federation.api.stored import Stored
 
@@ -115,12 +114,6 @@ class ReportedBackup(Stored, frozen=True):
     """For each claim that has lost its data: the time of the earlier backup whose files it has instead."""
     broken: tuple[str, ...] = ()
     """The claims that do not continue the last good backup. Only an unrelated backup has any."""
-
-    @property
-    @for_releases_until("0.3.0")
-    def must_be_named(self) -> bool:
-        """Whether a member may overlook it when it is asked for the newest backup."""
-        return bool(self.earlier)
 
 
 class Line(Stored, frozen=True):

@@ -37,7 +37,7 @@ def next_attempt(
     needed = () if decider.waives(Safeguard.ALL_CLAIMS) else situation.required
     is_running = any(entry.cluster == cluster and not entry.until for entry in state.unmerged)
     is_own = known is not None and known.origin == state.origin
-    backup = backup or operation.backup or final or (known.name if known and known.must_be_named and not skip else "")
+    backup = backup or operation.backup or final
     wanted = operation.spec.claims or [name for name in state.claims if not (promotes and name in state.replicated)]
     if wanted and operation.goes_back and known is not None and is_whole:
         begun = missing_claims(before.claims, wanted) if before else ()  # an earlier attempt may have created them
