@@ -24,7 +24,7 @@ from federation.apiserver.admission.kept_deletions import KeptDeletions
 from federation.apiserver.admission.node_ports import SharedNodePorts
 from federation.apiserver.admission.policy_authors import PolicyAuthors
 from federation.apiserver.admission.propagation_warnings import PropagationWarnings
-from federation.apiserver.admission.protected_applications import ProtectedApplications
+from federation.apiserver.admission.protected_applications import DerivedObjects, ProtectedApplications
 from federation.apiserver.admission.template_quota import TemplateQuota
 from federation.apiserver.board.serving import board_pages
 from federation.apiserver.deletion_protection import DeletionProtection
@@ -135,6 +135,7 @@ def profile(
             PolicyAuthors,
             DataOperations,
             ProtectedApplications,
+            DerivedObjects,
             claim_times_plugin(federation, name_servers),
             SharedNodePorts,
             ConvertedClaims,

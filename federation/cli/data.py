@@ -11,7 +11,7 @@ from rich.filesize import decimal
 from cluster.clock import utc_now
 from cluster.data.backups.times import parse_time
 from cluster.durations import parse_duration
-from cluster.machinery.objects import Key, Object
+from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from cluster.wording import format_columns
 from federation.api.records.operation import Safeguard
@@ -22,9 +22,17 @@ from federation.cli.frame import FEDERATION, JSON, YES, age, confirm, print_json
 from federation.errors import WrongInputError
 from federation.host import home as homes
 from federation.host.control_plane import client
-from federation.host.data import group_lines, operate, pod_warnings, read_others, read_state, restore_lines
+from federation.host.data import (
+    find_schedule,
+    group_lines,
+    operate,
+    pod_warnings,
+    read_others,
+    read_state,
+    restore_lines,
+)
 
-NAMESPACE = click.option("-n", "--namespace", default="default", help="Namespace of the BackupSchedule.")
+NAMESPACE = click.option("-n", "--namespace", help="Namespace of the application, if several have its name.")
 _PREVIEW = dt.timedelta(minutes=1), dt.timedelta(days=7)
 
 
@@ -46,18 +54,18 @@ def data() -> None:
 
 
 @data.command("list")
-@click.argument("schedule")
+@click.argument("application")
 @NAMESPACE
 @FEDERATION
 @JSON
-def list_points(schedule: str, namespace: str, federation: str | None, as_json: bool) -> None:
+def list_points(application: str, namespace: str | None, federation: str | None, as_json: bool) -> None:
     """List the times that an application can go back to."""
 
     async def read() -> DataState:
         home = homes.select_home(federation)
         home.require()
         async with client(home) as api:
-            return await read_state(api, Key(namespace, schedule))
+            return await read_state(api, await find_schedule(api, application, namespace))
 
     with report_errors(as_json):
         points = all_points(state := asyncio.run(read()))
@@ -75,7 +83,7 @@ def _row(point: Point) -> tuple[str, ...]:
 
 
 @data.command()
-@click.argument("schedule")
+@click.argument("application")
 @NAMESPACE
 @click.option(
     "--cluster", default="", help="Cluster to restore in (default: the current one if healthy, or a standby)."
@@ -96,18 +104,24 @@ def _row(point: Point) -> tuple[str, ...]:
 @FEDERATION
 @JSON
 def restore(
-    schedule: str, namespace: str, alone: bool, sure: bool, federation: str | None, as_json: bool, **given: Any
+    application: str,
+    namespace: str | None,
+    alone: bool,
+    sure: bool,
+    federation: str | None,
+    as_json: bool,
+    **given: Any,
 ) -> None:
     """
-    Restore the application of a BackupSchedule. A reachable cluster stops it and takes a last backup first.
+    Restore an application. A reachable cluster stops it and takes a last backup first.
 
     Otherwise, and with --at or --backup, the later writes stay behind in the old claims.
     """
     with report_errors(as_json):
         spec = _restore_spec(**given)
     what = "it" if spec["at"] else spec["backup"] or "its newest backup"
-    question = "" if sure or "keepSeconds" in spec else f"Stop the application of {schedule} and restore {what}?"
-    _run(Key(namespace, schedule), spec, question, federation, as_json, dry_run=given["dry_run"], alone=alone)
+    question = "" if sure or "keepSeconds" in spec else f"Stop the application {application} and restore {what}?"
+    _run(application, namespace, spec, question, federation, as_json, dry_run=given["dry_run"], alone=alone)
 
 
 def _restore_spec(
@@ -140,7 +154,7 @@ def _restore_spec(
 
 
 @data.command()
-@click.argument("schedule")
+@click.argument("application")
 @NAMESPACE
 @click.option("--cluster", required=True, help="Cluster whose claims become the current data.")
 @_waive_option(Safeguard.FENCING, Safeguard.LAST_WRITES)
@@ -149,19 +163,26 @@ def _restore_spec(
 @FEDERATION
 @JSON
 def use(
-    schedule: str, namespace: str, cluster: str, sure: bool, federation: str | None, as_json: bool, **waivers: object
+    application: str,
+    namespace: str | None,
+    cluster: str,
+    sure: bool,
+    federation: str | None,
+    as_json: bool,
+    **waivers: object,
 ) -> None:
     """
     Start an application on a cluster's own claims.
 
-    SCHEDULE names the application's BackupSchedule. The claims are used even if they are empty or old.
+    APPLICATION names a ProtectedApplication or its BackupSchedule. The claims are used even if they are empty or old.
     """
-    question = "" if sure else f"Run the application of {schedule} on the claims in {cluster}, even if they are empty?"
-    _run(Key(namespace, schedule), {"type": "Declare", "to": cluster, **waivers}, question, federation, as_json)
+    question = "" if sure else f"Run the application {application} on the claims in {cluster}, even if they are empty?"
+    _run(application, namespace, {"type": "Declare", "to": cluster, **waivers}, question, federation, as_json)
 
 
 def _run(
-    schedule: Key,
+    application: str,
+    namespace: str | None,
     spec: Object,
     question: str,
     federation: str | None,
@@ -176,6 +197,7 @@ def _run(
         home = homes.select_home(federation)
         home.require()
         async with client(home) as api:
+            schedule = await find_schedule(api, application, namespace)
             state, point, plan = await read_state(api, schedule), None, list[str]()
             if spec["type"] == "Restore" and (spec["at"] or spec["backup"]):
                 point, plan = restore_lines(state, spec["at"], spec["backup"], spec["claims"])

@@ -13,10 +13,11 @@ import yaml
 from cluster.data.repositories.repository import CA
 from cluster.durations import parse_duration
 from cluster.machinery.objects import Object
+from cluster.version import VERSION, version_numbers
 from federation.applications.command.command import Protector
 from federation.applications.command.conversion import VolumeMoves
 from federation.applications.command.keys.choice import bucket_at
-from federation.applications.command.options import Options
+from federation.applications.command.options import Options, rejected
 from federation.applications.command.plan import Federation
 from federation.applications.decisions.findings import Installation
 from federation.applications.description.settings import WARM_MINIMUM_LOSS
@@ -27,6 +28,7 @@ from federation.host.fleet import fleet
 from federation.host.lifecycle.choose import deployment_of
 from federation.host.repository_password import repository_password
 from federation.placement.waits import SHORTEST_RECOVERY
+from federation.upgrades.store_version import read_version
 
 
 def _text(path: str | Path) -> str:
@@ -125,7 +127,7 @@ def _installation(home: homes.Home, report: Callable[[str], None]) -> Installati
 @click.option("--remove", is_flag=True, help="Remove the protection. The application, its claims and backups stay.")
 @click.option("--leave", is_flag=True, help="Take the namespace out of its group. It stays protected by itself.")
 @click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
-@click.option("-o", "--output", type=click.Choice(["yaml"]), help="With --dry-run, print the policy and the schedule.")
+@click.option("-o", "--output", type=click.Choice(["yaml"]), help="With --dry-run, print the objects that protect it.")
 @click.option(
     "--timeout",
     "seconds",
@@ -195,6 +197,8 @@ def protect(
         home = homes.select_home(federation)
         installation = Installation() if remove or leave else await asyncio.to_thread(_installation, home, report)
         async with fleet(home) as found:
+            if version_numbers((await read_version(found.federation)).version) < version_numbers(VERSION):
+                raise rejected(f"the federation does not run Hanse {VERSION} yet", "Run `federate upgrade`.")
             members = {name: member.client for name, member in found.members.items()}
             protector = Protector(
                 federation=Federation(found.federation, found.clusters, members, installation),
@@ -214,7 +218,7 @@ def protect(
         if as_json:
             print_json({**result, "dryRun": dry_run})
         elif output:
-            for schedule in result["objects"][1::2]:
+            for schedule in result["objects"][1:-1:2]:
                 secret, name = schedule["spec"]["repository"]["secretName"], schedule["metadata"]["namespace"]
                 click.echo(f"# These objects need the Secret {secret}. `federate protect {name}` creates it.")
             click.echo(yaml.safe_dump_all(result["objects"], sort_keys=False), nl=False)

@@ -2,17 +2,19 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, Invalid, NotFound
+from federation.api.records.application import parts_in
 from federation.api.records.current_copies import with_current_copy
 from federation.api.records.operation import Operation, Result, Stage, Type, operation_of
 from federation.api.records.state import DataState, Part, Point
-from federation.api.resources import CLUSTERS, DATA_OPERATIONS
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROTECTED_APPLICATIONS
 from federation.applications.decisions.points import all_points, point_at, why_no_point
 from federation.applications.state.reading import read_data_state
 from federation.applications.status.points import restore_plan
@@ -60,18 +62,41 @@ async def operate(
     return stored
 
 
-async def read_state(federation: ApiClient, schedule: Key) -> DataState:
-    """Raises FederateError."""
+async def find_schedule(federation: ApiClient, name: str, namespace: str | None) -> Key:
+    """
+    Return the BackupSchedule with this name, which is also that of its application. Raises FederateError.
+
+    Without a namespace, it is the one in `default`, or else the only one.
+    """
+    if namespace:
+        return Key(namespace, name)
+    with _explained():
+        applications = await list_all(federation, PROTECTED_APPLICATIONS)
+    found = sorted({key.namespace for each in applications for key, _ in parts_in(each) if key.name == name})
+    if found[1:] and "default" not in found:
+        why = f"the namespaces {', '.join(found)} each have an application named {name}"
+        raise WrongInputError("nothing was changed", why=why, next_step="Add --namespace.")
+    return Key(found[0] if len(found) == 1 else "default", name)
+
+
+@contextlib.contextmanager
+def _explained() -> Iterator[None]:
     try:
-        state = await read_data_state(federation, schedule)
-        with contextlib.suppress(Forbidden):  # the copy then seems older than it is
-            state = state and with_current_copy(state, (await federation.list(CLUSTERS))["items"])
+        yield
     except Forbidden as error:
         raise WrongInputError("nothing was changed", why=str(error), next_step="Correct the options.") from error
     except ApiError as error:
         raise UnreachableError(
             "cannot read the application", why=str(error), next_step="Run the command again."
         ) from error
+
+
+async def read_state(federation: ApiClient, schedule: Key) -> DataState:
+    """Return the state of the schedule's data. Raises FederateError."""
+    with _explained():
+        state = await read_data_state(federation, schedule)
+        with contextlib.suppress(Forbidden):  # the copy then seems older than it is
+            state = state and with_current_copy(state, (await federation.list(CLUSTERS))["items"])
     if state is None or not state.origin:
         raise WrongInputError(
             "nothing was changed",

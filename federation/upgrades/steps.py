@@ -13,7 +13,15 @@ from cluster.version import version_numbers
 from federation.upgrades import from_0_1, from_0_2, from_0_5
 from federation.upgrades.change import Check
 from federation.upgrades.from_0_4 import converted_claims, deletions
-from federation.upgrades.from_0_6 import exported_services, pod_security, quotas, secret_users, shared_keys, volumes
+from federation.upgrades.from_0_6 import (
+    exported_services,
+    pod_security,
+    quotas,
+    secret_users,
+    shared_keys,
+    specs,
+    volumes,
+)
 
 Conversion = Callable[[ApiClient], Awaitable[None]]
 """
@@ -46,7 +54,7 @@ STEPS = (
     Step("0.5.0", conversions=(from_0_5.move_states,)),
     Step(
         "0.6.0",
-        conversions=(),
+        conversions=(specs.convert_specs,),
         checks=(
             volumes.check_volumes,
             secret_users.check_secret_users,
@@ -54,6 +62,7 @@ STEPS = (
             pod_security.privileged_namespaces,
             exported_services.check,
             shared_keys.check,
+            specs.check,
         ),
     ),
 )

@@ -67,13 +67,15 @@ def _in_simulation():
     """Give the release the stand-ins that the current modules have for restic, the kubelets and the bucket."""
     with (
         mock.patch.multiple(
-            released(restic.__name__), pod_command=restic.pod_command, DirectoryServer=restic.DirectoryServer
+            released("cluster.backups.restic"), pod_command=restic.pod_command, DirectoryServer=restic.DirectoryServer
         ),
-        mock.patch.multiple(released(streams.__name__), download=streams.download, upload=streams.upload),
+        mock.patch.multiple(
+            released("cluster.backups.instant.streams"), download=streams.download, upload=streams.upload
+        ),
         mock.patch.object(
-            released(InstantCopies.__module__).InstantCopies, "_request", _stand_in(InstantCopies._request)
+            released("cluster.backups.instant.copies").InstantCopies, "_request", _stand_in(InstantCopies._request)
         ),
-        mock.patch.object(released(bucket.__name__), "request", _stand_in(bucket.request)),
+        mock.patch.object(released("cluster.fencing.bucket"), "request", _stand_in(bucket.request)),
     ):
         yield
 

@@ -12,6 +12,7 @@ from cluster.machinery.timestamps import parse_time
 from federation.api.records.current_copies import current_copies
 from tests.fakes import virtual_time
 from tests.federations.simulated import data_applications as manifests
+from tests.federations.simulated.data_protection import change_spec
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import FILE, NAME, NAMESPACE
 from tests.federations.simulated.generator.histories import History
@@ -62,7 +63,7 @@ async def live(store):
 async def fail_over_after_idling(app, before, seconds):
     """Return the record of a failover whose backup is older than the accepted loss, except for its confirmations."""
     app.east.is_idle = True
-    await app.tenant.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 30s"}}, namespace=NAMESPACE)
+    await change_spec(app.history, schedule="@every 30s")
     await asyncio.sleep(seconds + 60)
     schedule, status = app.east.member.get(SCHEDULES, NAMESPACE, NAMESPACE)["status"], await app.status()
     assert (utc_now() - parse_time(schedule["backups"][-1]["time"])).total_seconds() > seconds

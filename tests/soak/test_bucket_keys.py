@@ -12,12 +12,13 @@ from botocore.exceptions import ClientError
 from cluster.api.resources import SECRETS
 from cluster.clock import utc_now
 from cluster.data.buckets.versions.protection import check_protection
-from cluster.data.kinds import SCHEDULES
 from cluster.data.leases import trial
 from cluster.data.leases.witness import TermObjects
 from cluster.data.repositories import bucket
 from cluster.data.repositories.repository import KEY_ID, PASSWORD, SECRET_KEY
 from cluster.snapshots.s3 import S3Access, new_client
+from federation.api.resources import PROTECTED_APPLICATIONS
+from federation.applications.command.declaring import wait_until_applied
 from federation.applications.command.keys.choice import bucket_at
 from federation.applications.command.keys.holders import DEFAULT, encoded
 from federation.applications.command.keys.minio import can_issue
@@ -161,8 +162,9 @@ def test_shared_keys_are_named_narrowed_and_replaced(store):
     assert "blog" not in str(store.operator.json("status")["dataWarnings"])
     assert "Replace" not in store.federate("bucket-keys", "--replace", "--default", key=second)
 
-    patch = {"spec": {"repository": {"url": f"{store.url}/blog"}}}
-    store.api.call(lambda client: client.patch(SCHEDULES, "wiki", patch, namespace="wiki"))
+    patch = {"spec": {"bucket": {"url": f"{store.url}/blog"}}}
+    store.api.call(lambda client: client.patch(PROTECTED_APPLICATIONS, "wiki", patch, namespace="wiki"))
+    store.api.call(lambda client: wait_until_applied(client, "wiki"))
     assert "has another URL" in store.federate("bucket-keys", "--issue", "wiki", code=2)
 
 

@@ -9,7 +9,6 @@ import pytest
 
 from cluster.api.resources import SECRETS
 from cluster.client.rest import ApiClient
-from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import name_of
 from cluster.notifications import receivers
 from cluster.process.environment import collect_garbage_rarely
@@ -28,7 +27,7 @@ from tests.fakes.notification_receiver import serving
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, install_in
 from tests.federations.simulated.data_history import MOVED as OBJECTS
-from tests.federations.simulated.data_protection import BUCKET, protector
+from tests.federations.simulated.data_protection import BUCKET, change_spec, protector
 from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.generator.histories import draw_history
@@ -196,7 +195,7 @@ async def test_a_remedy_acts_only_after_a_group_has_left(app, before):
 
 @protected_scenario(*DATABASE, drills=False)
 async def test_each_site_keeps_one_old_copy_and_those_of_other_moves(app, before):
-    await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 20s"}}, namespace=NAMESPACE)
+    await change_spec(app.history, schedule="@every 20s")
     for route in (("east", "west"), ("west", "east")):
         await app.history.commands.command(*route, objects=OBJECTS, seconds=60).move()
         await app.protected()

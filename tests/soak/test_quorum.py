@@ -192,7 +192,7 @@ def test_a_restore_to_a_time_brings_back_deleted_records(guestbook: Guestbook, g
     etcdctl(east, "del", "", "--prefix")
     guestbook.wait_until_protected(east, NAMESPACE)
 
-    federate(guestbook, "data", "restore", NAMESPACE, IN_NAMESPACE, f"--at={format_time(mistake)}", "--yes")
+    federate(guestbook, "data", "restore", NAMESPACE, f"--at={format_time(mistake)}", "--yes")
 
     given_up |= missing(guestbook, east)
     assert min(given_up, default=time.time()) >= stated_loss(guestbook) > acknowledged(east)[0]

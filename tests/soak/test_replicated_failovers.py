@@ -11,7 +11,6 @@ from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
 from cluster.controller_manager.replicas import objects
 from cluster.data.copies.copiers.instant import STANDBY_PREFIX
-from cluster.data.kinds import SCHEDULES
 from cluster.data.replicas import promotion, takeover
 from cluster.data.standbys.record import decode_copy, standby_name
 from cluster.machinery.objects import annotations_of
@@ -20,6 +19,7 @@ from cluster.machinery.timestamps import parse_time
 from federation.applications.fencing.lease_state import LeaseState
 from federation.applications.operations.decisions import Decisions
 from tests.federations.simulated.data_applications import deployment, quorum, stateful_set, with_replicas
+from tests.federations.simulated.data_protection import change_spec
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, workload_of
 from tests.waiting import until
@@ -81,7 +81,7 @@ def reasons(status):
 
 
 async def back_up_often(app):
-    await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 12s"}}, namespace=NAMESPACE)
+    await change_spec(app.history, schedule="@every 12s")
 
 
 async def stays_in_east(app, before):

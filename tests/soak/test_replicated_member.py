@@ -68,7 +68,7 @@ def operations(sites):
 
 def back_up_every(sites, interval):
     change = json.dumps({"spec": {"schedule": f"@every {interval}"}})
-    sites.federation.kubectl("-n", NAMESPACE, "patch", "backupschedule", NAMESPACE, "--type=merge", "-p", change)
+    sites.federation.kubectl("-n", NAMESPACE, "patch", "protectedapplication", NAMESPACE, "--type=merge", "-p", change)
 
 
 def wait_for_backup(sites):

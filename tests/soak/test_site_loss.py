@@ -73,6 +73,16 @@ def test_one_command_protects_and_drills_a_running_application(guestbook: Guestb
     assert containers(east, IN_NAMESPACE) == before
 
 
+def test_an_edit_of_the_policy_is_reverted(guestbook: Guestbook) -> None:
+    run, edit = guestbook.terminal.run, '{"spec":{"failover":{"data":{"maxAgeSeconds":30}}}}'
+    advice = "change spec.maxLossSeconds of ProtectedApplication guestbook/guestbook instead"
+
+    assert advice in run(f"kubectl -n guestbook patch propagationpolicy guestbook --type=merge -p '{edit}' 2>&1")
+
+    wait_until(lambda: advice in run("kubectl -n guestbook get papp guestbook -o json"), "the status names the field")
+    assert "maxAgeSeconds" not in run("kubectl -n guestbook get propagationpolicy guestbook -o yaml")
+
+
 def test_a_host_outside_the_zone_and_a_bucket_in_the_site_need_attention(guestbook: Guestbook) -> None:
     terminal, federation = guestbook.terminal, guestbook.federation
     check = 'federate status prod --check || echo "exit $?"'

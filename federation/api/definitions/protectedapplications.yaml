@@ -33,8 +33,8 @@ spec:
           spec:
             type: object
             description: >-
-              What to protect, and how. The federation writes each version of it once to the PropagationPolicy and the
-              BackupSchedule of each namespace. An object with a spec must have the name of its namespace.
+              What to protect, and how. The federation keeps the PropagationPolicy and the
+              BackupSchedule of each namespace equal to it. An object with a spec must have the name of its namespace.
             required: [bucket]
             x-kubernetes-validations:
             - rule: has(self.cluster) == has(self.standbys)
@@ -64,17 +64,23 @@ spec:
                   url: {type: string, maxLength: 2048, pattern: '^s3:', description: "`s3:https://HOST/BUCKET/PREFIX`. Each namespace has its own repository below it."}
                   secretName: {type: string, maxLength: 253, description: 'The Secret in each namespace with `RESTIC_PASSWORD` and the S3 keys. The default is NAMESPACE-repository.'}
               maxLossSeconds: &loss {type: integer, minimum: 0, description: 'No failover begins by itself if it would lose more seconds of writes (RPO). With 0 or without it, there is no limit.'}
+              lossObjectiveSeconds: &objective {type: integer, minimum: 0, description: 'The objective for the loss. The default is `maxLossSeconds`, or else 60 with a warm standby and 900 without.'}
+              schedule: &schedule {type: string, maxLength: 253, description: 'When backups run, in cron format. The default is every 15 minutes with a warm standby, and otherwise three times within the objective for the loss.'}
               maxDowntimeSeconds: &downtime {type: integer, minimum: 0, description: 'The objective for the recovery time (RTO), from which the timers follow.'}
               consistency: &consistency {type: string, maxLength: 63, description: "The BackupSchedule's `consistency`."}
-              warmStandby: &warm {type: boolean, description: 'Whether a standby keeps a copy, which needs claims of the class `instant`. A new policy has one if the clusters can.'}
-              fencing: &fencing {type: boolean, description: Whether the nodes need a lease to run the application. A new policy has fencing if the clusters can.}
+              warmStandby: &warm {type: boolean, description: 'Whether a standby keeps a copy, which needs claims of the class `instant`. The default is true if the clusters can.'}
+              fencing: &fencing {type: boolean, description: Whether the nodes need a lease to run the application. The default is true if the clusters can.}
               drill: &drill
                 type: object
                 description: How the standbys test that the application starts.
                 properties:
                   enabled: {type: boolean, description: The default is true.}
-                  schedule: {type: string, maxLength: 253, description: 'In cron format. The default is `0 3 * * 0`, and with an empty one, drills run only on request.'}
+                  schedule: {type: string, maxLength: 253, description: 'In cron format. The default is `0 3 * * 0`.'}
                   check: {type: object, x-kubernetes-preserve-unknown-fields: true, description: "A container that must succeed, as in a BackupSchedule. It is not passed on to the other namespaces."}
+              claims: &claims {type: array, items: {type: string}, description: "Entries that the BackupSchedule's `claims` must have. They are not passed on to the other namespaces."}
+              secrets: &secrets {type: array, items: {type: string}, description: The same for its `secrets`.}
+              savedObjects: &saved {type: array, items: {type: string}, description: The same for its `savedObjects`.}
+              priority: &priority {type: integer, description: "The lowest `priority` of the policy. It is not passed on either. A new policy is above the namespace's other ones."}
               overrides:
                 type: object
                 maxProperties: 32
@@ -89,12 +95,25 @@ spec:
                     warmStandby: *warm
                     fencing: *fencing
                     drill: *drill
+                    lossObjectiveSeconds: *objective
+                    schedule: *schedule
+                    claims: *claims
+                    secrets: *secrets
+                    savedObjects: *saved
+                    priority: *priority
           status:
             type: object
             description: Where the data is, and whether the application would survive a loss. Written only by the federation.
             properties:
               observedGeneration: {type: integer, description: The last version of the spec that was written to the namespaces' objects.}
-              specError: {type: string, description: Why the current version cannot be written.}
+              namespaceUIDs: {type: array, items: {type: string}, description: 'The namespaces to which it was written. A later one with the same name may belong to other users.'}
+              specError: {type: string, description: Why the objects cannot be kept equal to the current version.}
+              lastRevert:
+                type: object
+                description: The last change to a policy or a schedule that the federation has reverted.
+                properties:
+                  time: {type: string, format: date-time}
+                  message: {type: string, description: 'What was changed, and the field of the spec to change instead.'}
               state: {type: string, enum: [Protected, AtRisk, Recovering, Blocked], description: The worst state of its namespaces.}
               cluster: {type: string, description: The cluster that has the current data.}
               conditions:

@@ -106,3 +106,8 @@ def has_new_spec(application: Object) -> bool:
     """Return whether the object has a spec that the federation has not written to its namespaces' objects yet."""
     observed = (application.get("status") or {}).get("observedGeneration")
     return bool(application.get("spec")) and observed != application["metadata"]["generation"]
+
+
+def spec_error(application: Object) -> str:
+    """Return why the federation cannot keep the namespaces' objects equal to the spec."""
+    return str((application.get("status") or {}).get("specError", "")) if application.get("spec") else ""

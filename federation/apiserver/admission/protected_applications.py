@@ -2,22 +2,33 @@
 Admission plugin for ProtectedApplications.
 
 Their controllers act with the federation's credentials, so the author of a spec needs the permissions for its objects.
+A user who edits a policy or a schedule that a spec decides gets a warning.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
-from cluster.api.resources import Resource
+from cluster.api.resources import NAMESPACES, Resource
 from cluster.apiserver.admission.backup_authors import missing_permission
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
 from cluster.data.backups.permissions import TO_DO_ANYTHING, Permission
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.json_values import json_equal
-from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
+from federation.api.resources import (
+    CLUSTER_PROPAGATION_POLICIES,
+    CLUSTERS,
+    PROPAGATION_POLICIES,
+    PROTECTED_APPLICATIONS,
+)
 from federation.apiserver.admission.annotations import annotation_of, set_annotation
-from federation.applications.description.spec import namespaces_of
-from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, AuthorRights
+from federation.applications.description.objects import is_own, with_defaults
+from federation.applications.description.settings import changes
+from federation.applications.description.spec import advice_for, describing, namespaces_of, protection_in
+from federation.placement.tenancy.author_rights import AUTHORIZED, EVERY_KIND, UNDOING_DELETION, AuthorRights
 
-_TO_PROTECT = (("patch", Resource("*", "", "*", "", True), ""), *TO_DO_ANYTHING)
+_ANY_KIND = Resource("*", "", "*", "", True)
+_ALL = (("*", _ANY_KIND, ""),)
+_TO_PROTECT = (("patch", _ANY_KIND, ""), *TO_DO_ANYTHING)
 """The policy selects every kind."""
 
 
@@ -29,6 +40,8 @@ class ProtectedApplications(Plugin):
     async def mutate(self, request: AdmissionRequest) -> None:
         """Record whether the author is an administrator, so that the policies get no more rights than that."""
         if request.obj is not None and _changes_effect(request):
+            if request.options.get("fieldManager") == UNDOING_DELETION and not await self._missing(request, "", _ALL):
+                return
             missing = await self._missing(request, "", [("create", CLUSTER_PROPAGATION_POLICIES, "")])
             rights = AuthorRights(request.user.name, frozenset({EVERY_KIND}), administrator=not missing)
             set_annotation(request.obj, AUTHORIZED, rights.text())
@@ -59,6 +72,33 @@ class ProtectedApplications(Plugin):
                 request,
                 f'the federation acts for the author, and user "{request.user.name}" cannot {missing} in {scope}',
             )
+
+
+class DerivedObjects(Plugin):
+    name = "DerivedObjects"
+    operations = frozenset({UPDATE, DELETE})
+    resources = frozenset({PROPAGATION_POLICIES.qualified, SCHEDULES.qualified})
+
+    async def validate(self, request: AdmissionRequest) -> None:
+        if request.name == request.namespace and not request.subresource and is_own(request.obj or request.old or {}):
+            request.warnings.extend(self._warnings(request, request.namespace))
+
+    def _warnings(self, request: AdmissionRequest, name: str) -> Iterator[str]:
+        application = describing(name, self.reader.list(PROTECTED_APPLICATIONS))
+        namespace = self.reader.get(NAMESPACES, "", name)
+        if application is None or namespace is None or namespace["metadata"].get("deletionTimestamp"):
+            return
+        if request.obj is None:
+            yield f"the federation creates this object again; {advice_for(application, name, '')}"
+            return
+        is_schedule = request.resource.qualified == SCHEDULES.qualified
+        policy = self.reader.get(PROPAGATION_POLICIES, name, name) if is_schedule else request.obj
+        wanted = with_defaults(protection_in(application, name), policy, self.reader.list(CLUSTERS))
+        of_policy, of_schedule = changes(
+            wanted, name, namespaces_of(application), policy, request.obj if is_schedule else None
+        )
+        for field in of_schedule if is_schedule else of_policy:
+            yield f"the federation reverts spec.{field.path}; {advice_for(application, name, field.source)}"
 
 
 def _changes_effect(request: AdmissionRequest) -> bool:

@@ -40,7 +40,8 @@ from federation.applications.command.keys.servers import server_warnings
 from federation.applications.command.keys.sharing import require_apart
 from federation.applications.command.keys.users import of_tenants, with_users
 from federation.applications.command.options import Options, rejected
-from federation.applications.description.objects import own_object, secret_name
+from federation.applications.description.objects import own_object
+from federation.applications.description.spec import secret_name
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

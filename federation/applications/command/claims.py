@@ -155,7 +155,6 @@ class MissingClass:
     like: str
     """The standby's own class that it copies. Empty for one with instant copies."""
     has_replicas: bool = False
-    """An earlier release ignores this parameter until it is upgraded."""
 
     async def create(self, standby: ApiClient) -> None:
         if self.like:

@@ -1,24 +1,25 @@
 """Implements `federate protect`: plans, asks, writes the objects, and follows them until the namespace is Protected."""
 
 import contextlib
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from cluster.cli_support.notification_test import request_test, result_lines
 from cluster.data.errors import BackupError
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, Forbidden, Invalid
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.applications.command import changes, description, groups, own_schedules, removal
 from federation.applications.command.claims import Converter
-from federation.applications.command.declaring import declare, undeclare
+from federation.applications.command.declaring import application_object, home_of
 from federation.applications.command.options import Options
 from federation.applications.command.plan import Federation, Plan, Stored, make_plan, read_stored
 from federation.applications.command.progress import POLL_SECONDS, Progress
 from federation.applications.command.services import separation_warnings
 from federation.applications.decisions.findings import id_in
-from federation.applications.description.objects import for_repository, group_of
+from federation.applications.description.objects import group_of
+from federation.applications.description.spec import Protection
 from federation.applications.inventory.services import ServiceUse
 from federation.applications.status.preparedness import describe_preparedness
 from federation.applications.status.text import describe_warning
@@ -42,7 +43,10 @@ class Protector:
 
     async def preview(self, options: Options) -> Object:
         plans = await self._plan(options)
-        objects = [for_repository(obj) for plan in plans for obj in (plan.policy, plan.schedule)]
+        protections = {plan.options.namespace: plan.protection for plan in plans}
+        own = home_of([each for plan in plans if (each := plan.stored.application)], protections, options.namespace)
+        objects = [_for_repository(obj) for plan in plans for obj in (plan.policy, plan.schedule)]
+        objects.append(application_object(own, protections))
         return {**_combined(list(map(description.describe, plans))), "objects": objects}
 
     async def protect(self, options: Options, seconds: float) -> Object:
@@ -54,8 +58,9 @@ class Protector:
         self.confirm("Continue?")
         described = list(map(description.describe, plans))
         with _explained(f"namespace {options.namespace} is not protected yet"):
-            plans = [await self._carry_out(*each) for each in zip(plans, described, strict=True)]
-            await declare(self.federation.client, [plan.options.namespace for plan in plans], options.namespace)
+            # Namespaces that are protected without a spec stay in the group until it is their turn.
+            fallback = {plan.options.namespace: plan.protection for plan in plans if plan.stored.schedule}
+            plans = [await self._carry_out(*each, fallback) for each in zip(plans, described, strict=True)]
             if not seconds:
                 self.report("The objects are written. `federate status` shows when the namespace is Protected.")
                 return _combined([{**each, "data": None} for each in described])
@@ -67,8 +72,8 @@ class Protector:
                 self.report(line)
         return _combined([{**each, "data": part.summary} for each, part in zip(described, parts, strict=True)])
 
-    async def _carry_out(self, plan: Plan, described: Object) -> Plan:
-        """Write the objects of one namespace, and return the plan that they come from."""
+    async def _carry_out(self, plan: Plan, described: Object, fallback: Mapping[str, Protection]) -> Plan:
+        """Protect one namespace, and return the plan that they come from."""
         options = plan.options
         if options.convert and plan.convertible:
             await self.converter.convert(plan.primary, options.namespace, plan.convertible)
@@ -81,7 +86,7 @@ class Protector:
                 why=f"these objects in {plan.primary} have changed since the plan was shown: {', '.join(changed)}",
                 next_step="Run the same command again, and review its plan.",
             )
-        await changes.execute(self.federation, plan, self.report)
+        await changes.execute(self.federation, plan, fallback, self.report)
         if plan.stored.schedule is None:  # now, because the command may end before the namespace is Protected
             secret = f"{options.namespace}/{plan.schedule['spec']['repository']['secretName']}"
             self.report(f"Keep a copy of Secret {secret} outside your sites. Its password opens the backups.")
@@ -126,8 +131,8 @@ class Protector:
                     self.confirm(f"Remove the protection of namespace {namespace}?")
             if not dry_run:
                 cluster = removal.fenced_cluster(stored)
-                if steps:
-                    await self._leave_group(namespace, stored)
+                if steps or stored.application:
+                    await groups.leave(client, namespace, stays_protected=False)
                     await self._resume_own_schedules(namespace, stored)
                     await removal.remove(client, namespace, stored)
                 await removal.wait_until_unfenced(self.federation, namespace, cluster)
@@ -157,22 +162,21 @@ class Protector:
             await self._warn(namespace, stored, consequence)
             if not dry_run:
                 self.confirm(f"Take namespace {namespace} out of its group?")
-                await self._leave_group(namespace, stored)
-                await declare(client, [namespace])
+                await groups.leave(client, namespace, stays_protected=True)
                 self.report(f"Namespace {namespace} has left its group, and keeps its backups and its standby.")
         return {"namespace": namespace, "steps": [step]}
-
-    async def _leave_group(self, namespace: str, stored: Stored) -> None:
-        """Take the namespace out of its group, and leave it without a spec."""
-        client, others = self.federation.client, [name for name in group_of(stored.policy) if name != namespace]
-        await undeclare(client, namespace)
-        await groups.leave(client, namespace)
-        await declare(client, others)
 
     async def _warn(self, namespace: str, stored: Stored, consequence: Callable[[ServiceUse], str]) -> None:
         if member := self.federation.ready.get(stored.cluster):
             for line in await separation_warnings(member, namespace, consequence):
                 self.report(f"Warning: {line}")
+
+
+def _for_repository(obj: Object) -> Object:
+    """Return the object for a Git repository, without the request for a single drill."""
+    copy = copy_object(obj)
+    copy["spec"].get("drill", {}).pop("request", None)
+    return copy
 
 
 def _combined(results: Sequence[Object]) -> Object:

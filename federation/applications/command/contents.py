@@ -13,7 +13,8 @@ from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
 from federation.api.refs import group_of
 from federation.applications.command.authors import Authors
 from federation.applications.command.sites import is_current_claim
-from federation.applications.description.objects import is_own, secret_name
+from federation.applications.description.objects import is_own
+from federation.applications.description.spec import secret_name
 from federation.applications.operations.moves.member_objects import is_left_behind
 from federation.membership.retention.marks import is_managed, is_retained
 from federation.multicluster.kinds import IMPORTED

@@ -9,8 +9,9 @@ from federation.api.refs import ref_of
 from federation.applications.command.claims import ClaimPlan
 from federation.applications.command.node_limits import single_replica_limits
 from federation.applications.command.plan import Plan
-from federation.applications.description.objects import WEEKLY, data_of, group_of
+from federation.applications.description.objects import data_of, group_of
 from federation.applications.description.settings import COPY_SECONDS
+from federation.applications.description.spec import WEEKLY
 from federation.placement.waits import FROM_OBJECTIVE, waits_of
 
 _CONSISTENCY = {"Stopped": "while its Pods are stopped", "Live": "file by file, so a database may not start from it"}

@@ -4,13 +4,14 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object
 from federation.api.resources import PROPAGATION_POLICIES
 from federation.applications.command import sites
+from federation.applications.command.declaring import separate
 from federation.applications.command.options import Options, rejected
 from federation.applications.command.plan import Federation, Plan, read_stored, require_no_operation
-from federation.applications.description.objects import data_of, group_of, set_group
-from federation.applications.description.writing import put
+from federation.applications.command.writing import FEDERATE
+from federation.applications.description.objects import group_of, group_patch
 
 MAX_NAMESPACES = 32
 
@@ -69,11 +70,13 @@ async def plan_group(
     return [replace(plans[name], receivers=plans[options.namespace].receivers) for name in names]
 
 
-async def leave(client: ApiClient, namespace: str) -> None:
-    """Take the namespace out of its group. Its own policy changes last, so that a repetition finds the others."""
+async def leave(client: ApiClient, namespace: str, *, stays_protected: bool) -> None:
+    """Take the namespace out of its spec, or else out of the policies. A repetition still finds the others."""
     require_no_operation(namespace, stored := await read_stored(client, namespace))
+    if stored.application is not None:
+        await separate(client, stored.application, namespace, stays_protected=stays_protected)
+        return
     for name in sorted(group_of(stored.policy), key=lambda name: name == namespace):
-        if namespace in group_of(policy := await _policy(client, name)) and policy is not None:
-            changed = copy_object(policy)
-            set_group(data_of(changed), [each for each in group_of(policy) if namespace not in (each, name)])
-            await put(client, PROPAGATION_POLICIES, changed, "spec")
+        if namespace in (group := group_of(await _policy(client, name))):
+            patch = group_patch([each for each in group if namespace not in (each, name)])
+            await client.patch(PROPAGATION_POLICIES, name, patch, namespace=name, field_manager=FEDERATE)

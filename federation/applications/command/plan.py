@@ -3,6 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+import msgspec
+
 from cluster.api.quota import is_terminal
 from cluster.api.resources import NAMESPACES
 from cluster.client.rest import ApiClient, get_or_none
@@ -19,22 +21,27 @@ from cluster.machinery.objects import Object, copy_object, labels_of, name_of
 from cluster.machinery.status_errors import Invalid
 from federation.api.records.state import DataState
 from federation.api.refs import ref_of, ref_of_template
-from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PLACEMENTS, PROPAGATION_POLICIES
+from federation.api.resources import (
+    CLUSTER_PROPAGATION_POLICIES,
+    PLACEMENTS,
+    PROPAGATION_POLICIES,
+    PROTECTED_APPLICATIONS,
+)
 from federation.applications.command import claims, sites, snapshots
 from federation.applications.command.bucket import RepositoryPlan, plan_receivers, plan_repository
 from federation.applications.command.check import check_container
 from federation.applications.command.claims import ClaimPlan, Converter, MissingClass
 from federation.applications.command.contents import operated_objects
 from federation.applications.command.drill_limits import isolation_limits
-from federation.applications.command.options import Options, rejected
+from federation.applications.command.options import Options, rejected, with_options
 from federation.applications.command.own_schedules import OwnSchedule, running_schedules
 from federation.applications.command.risks import risk_limits
 from federation.applications.command.saving import Saving, plan_saving
 from federation.applications.command.services import service_limits
-from federation.applications.command.takeover import Takeover, pin_name, plan_takeover
+from federation.applications.command.takeover import Takeover, plan_takeover
 from federation.applications.decisions.findings import Installation
 from federation.applications.decisions.planning import running_clusters
-from federation.applications.description import objects
+from federation.applications.description import objects, settings, spec
 from federation.applications.members.addresses import read_shared_fate
 from federation.applications.state.reading import read_states
 from federation.errors import UnreachableError
@@ -67,6 +74,8 @@ class Stored:
     """What the federation has in the namespace."""
 
     namespace: Object | None
+    application: Object | None
+    """The ProtectedApplication whose spec names it."""
     policy: Object | None
     schedule: Object | None
     other_policies: Sequence[Object]
@@ -79,6 +88,10 @@ class Stored:
     def cluster(self) -> str:
         """The cluster with the data, if that is known."""
         return self.data.cluster if self.data else ""
+
+    @property
+    def has_copy(self) -> bool:
+        return bool(self.data and self.data.standby and self.data.standby.time)
 
     @property
     def clusters_with_claims(self) -> set[str]:
@@ -95,8 +108,10 @@ class Plan:
     stored: Stored = field(repr=False)
     namespace: Object | None
     """None if the federation has it."""
+    protection: spec.Protection
     policy: Object
     schedule: Object
+    """Both as the federation derives them from the protection."""
     repository: RepositoryPlan
     notifications: Object | None = field(repr=False)
     receivers: Sequence[str]
@@ -121,7 +136,7 @@ async def read_stored(client: ApiClient, namespace: str) -> Stored:
     policies = await list_all(client, PROPAGATION_POLICIES, namespace)
     own = next((policy for policy in policies if name_of(policy) == namespace), None)
     schedule = await get_or_none(client, SCHEDULES, namespace, namespace=namespace)
-    others = [policy for policy in policies if name_of(policy) not in (namespace, pin_name(namespace))]
+    others = [policy for policy in policies if name_of(policy) not in (namespace, objects.pin_name(namespace))]
     placements = await list_all(client, PLACEMENTS, namespace)
     foreign = [name_of(policy) for policy in policies if objects.data_of(policy) and not objects.is_own(policy)]
     foreign += [
@@ -138,6 +153,7 @@ async def read_stored(client: ApiClient, namespace: str) -> Stored:
             raise rejected(why, f"Rename it, or label it {objects.PROTECTION}=true to let this command change it.")
     return Stored(
         namespace=await get_or_none(client, NAMESPACES, namespace),
+        application=spec.describing(namespace, await list_all(client, PROTECTED_APPLICATIONS)),
         policy=own,
         schedule=schedule,
         other_policies=[*others, *await list_all(client, CLUSTER_PROPAGATION_POLICIES)],
@@ -180,40 +196,44 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
     workloads = [*stored.workloads, *(obj for obj in contents.promoted if obj["kind"] in _WORKLOAD_KINDS)]
     templates = [each for obj in workloads for each in obj["spec"].get("volumeClaimTemplates") or ()]
     allows_snapshots = not is_warm and snapshots.allows_snapshots(options, stored.schedule)
-    policy = objects.policy_object(
-        options,
-        stored.policy,
-        () if keeps_clusters else clusters,
-        priority,
-        is_warm=is_warm,
-        can_fence=all(each.fencing for each in abilities.values()),
-        takes_snapshots=allows_snapshots and any(claim.snapshot_bytes for claim in copied),
-    )
-    _require_attainable_limit(policy, planned)
-    await _require_accepted(client, policy)
     repository = await plan_repository(client, [member, *reachable.values()], options, stored.schedule)
     check = check_container(options, workloads, stored.schedule)
-    operated, settings = operated_objects([*application.objects, *application.pods]), options
+    operated, chosen = operated_objects([*application.objects, *application.pods]), options
     if operated and options.drills is not False:
         limits.append(
             f"A drill does not start {', '.join(operated)}. If the other workloads need that, add --no-drill."
         )
         if options.drills is None and not (stored.schedule or check or any(map(is_service_workload, workloads))):
             limits[-1] = f"There is no drill, because it would not start {', '.join(operated)}. --check adds one."
-            settings = replace(options, drills=False)
-    if settings.drills or (settings.drills is None and (not stored.schedule or "drill" in stored.schedule["spec"])):
+            chosen = replace(options, drills=False)
+    saving, before = plan_saving(takeover, stored.schedule, workloads), _earlier_settings(name, stored, repository)
+    takes_snapshots = allows_snapshots and any(claim.snapshot_bytes for claim in copied)
+    clusters = objects.named_clusters(stored.policy) if keeps_clusters else clusters
+    protection = msgspec.structs.replace(
+        with_options(before, chosen, check, is_new=not objects.data_of(stored.policy), takes_snapshots=takes_snapshots),
+        cluster=clusters[0] if clusters else "",
+        standbys=tuple(clusters[1:]),
+        warm_standby=is_warm or stored.has_copy,  # turning it off would delete the copy and its recovery points
+        fencing=all(each.fencing for each in abilities.values()),
+        claims=tuple(sorted({*before.claims, *contents.claims})),
+        secrets=tuple(sorted({*before.secrets, *contents.secrets})),
+        saved_objects=tuple(sorted({*before.saved_objects, *saving.entries})),
+        priority=priority if stored.policy and priority > stored.policy["spec"]["priority"] else before.priority,
+    )
+    protection = objects.with_defaults(protection, stored.policy, ())
+    _require_attainable_limit(protection, planned)
+    policy = objects.policy_object(protection, name, options.group, stored.policy, stored.other_policies)
+    schedule = objects.schedule_object(protection, name, stored.schedule)
+    await _require_accepted(client, policy)
+    if protection.drill.enabled:
         limits += isolation_limits(workloads, (federation.clusters[each] for each in standbys))
     site = federation.clusters[primary], member, reachable.values()
     shared = await read_shared_fate(federation.installation, *site, repository.url)
     exposing = [*contents.promoted, *filter(is_managed, application.objects)]
     limits += await risk_limits(client, federation.installation, shared, exposing)
     limits += await service_limits(member, reachable, options, stored.schedule)
-    saving = await plan_saving(takeover, ready, stored.schedule, workloads)
     notifications, receivers = await plan_receivers(client, options)
-    schedule = objects.schedule_object(
-        settings, stored.schedule, (stored.policy, policy), repository.url, check,
-        claims=contents.claims, secrets=contents.secrets, savedObjects=saving.entries,
-    )  # fmt: skip
+    limits += _replaced_fields(protection, options, stored)
     limits += [*unread, *_hook_limits([*application.pods, *stored.workloads], schedule, is_warm=is_warm)]
     classes = await claims.missing_classes(member, reachable, copied, templates, warm)
     if allows_snapshots:
@@ -225,6 +245,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         standbys=standbys,
         stored=stored,
         namespace=None if stored.namespace else takeover.namespace,
+        protection=protection,
         policy=policy,
         schedule=schedule,
         repository=repository,
@@ -236,11 +257,29 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
         claims=planned,
         classes=classes,
         is_warm=is_warm,
-        limits=[*limits, *saving.limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
+        limits=[*limits, *contents.limits, *_host_paths(workloads), *_outranking(stored, priority)],
     )
 
 
 _WORKLOAD_KINDS = frozenset(kind.kind for kind in WORKLOADS)
+
+
+def _earlier_settings(name: str, stored: Stored, repository: RepositoryPlan) -> spec.Protection:
+    """Return what the spec has for the namespace, or else the defaults, with the planned repository."""
+    secret = repository.secret.name
+    bucket = spec.Bucket(repository.url, "" if secret == spec.secret_name(name) else secret)
+    if stored.application is not None:
+        return msgspec.structs.replace(spec.protection_in(stored.application, name), bucket=bucket)
+    return spec.Protection(bucket, drill=spec.Drill(enabled=not stored.schedule or "drill" in stored.schedule["spec"]))
+
+
+def _replaced_fields(protection: spec.Protection, options: Options, stored: Stored) -> Iterator[str]:
+    """Name what changes in objects that no spec has described, because their settings are not carried over."""
+    if stored.application is None and objects.data_of(stored.policy) and stored.schedule:
+        found = settings.changes(protection, options.namespace, options.group, stored.policy, stored.schedule)
+        for kind, fields in zip(("policy", "schedule"), found, strict=True):
+            if paths := ", ".join(each.path for each in fields):
+                yield f"No spec has the earlier settings, so these fields of the {kind} get new values: {paths}."
 
 
 def _require_federated(name: str, stored: Stored) -> None:
@@ -323,7 +362,7 @@ def _hook_limits(users: Sequence[Object], schedule: Object, *, is_warm: bool) ->
 def _priority(stored: Stored) -> int:
     """A policy that the user has put above the protection stays there. One of a later promotion does not."""
     lower = [policy for policy in stored.other_policies if stored.policy is None or is_pin(policy)]
-    return objects.priority_above(stored.policy, lower)
+    return max(stored.policy["spec"]["priority"] if stored.policy else 0, objects.priority_above(lower))
 
 
 def _outranking(stored: Stored, priority: int) -> list[str]:
@@ -358,22 +397,17 @@ async def _why_cold(federation: Federation, standbys: Collection[str], classes: 
     return "; ".join(reasons) if all(reasons) else ""
 
 
-def _require_attainable_limit(policy: Object, planned: Sequence[ClaimPlan]) -> None:
-    if why := objects.why_limit_is_unattainable(policy):
-        basis = objects.basis_of(policy)
-        convert = ", or add --convert" * (not basis.warm and any(claim.downtime for claim in planned))
-        raise rejected(why, f"Specify --max-loss {basis.minimum_loss}s or more{convert}.")
+def _require_attainable_limit(protection: spec.Protection, planned: Sequence[ClaimPlan]) -> None:
+    if why := settings.why_limit_is_unattainable(protection):
+        convert = ", or add --convert" * (not protection.warm_standby and any(claim.downtime for claim in planned))
+        raise rejected(why, f"Specify --max-loss {settings.minimum_loss(protection)}s or more{convert}.")
 
 
 async def _require_accepted(client: ApiClient, policy: Object) -> None:
     trial = {**copy_object(policy), "metadata": {"generateName": "trial-", "namespace": "default"}}
-    if group := objects.group_of(policy):
-        objects.set_group(objects.data_of(trial), sorted({"default", *group[:2]}))
+    if objects.group_of(trial):
+        objects.data_of(trial)["group"] = sorted({"default", *objects.group_of(trial)[:2]})
     try:
-        accepted = await client.create(PROPAGATION_POLICIES, trial, params={"dryRun": "All"})
+        await client.create(PROPAGATION_POLICIES, trial, params={"dryRun": "All"})
     except Invalid as error:
-        is_old = "must select its BackupSchedule" in str(error)
-        why = "the federation runs a release that cannot protect a whole namespace" if is_old else str(error)
-        raise rejected(why, "Run `federate upgrade`." if is_old else "Correct the policy.") from error
-    if group and not objects.group_of(accepted):
-        raise rejected("the federation runs a release that knows no groups of namespaces", "Run `federate upgrade`.")
+        raise rejected(str(error), "Correct the policy.") from error

@@ -15,8 +15,8 @@ from federation.api.resources import PROPAGATION_POLICIES
 from federation.applications.command.options import rejected
 from federation.applications.command.plan import Federation, Stored, require_no_operation
 from federation.applications.command.saving import BINDINGS, ROLES, role_name
+from federation.applications.command.writing import put
 from federation.applications.description.objects import data_of, group_of, is_own, unprotected_spec
-from federation.applications.description.writing import put
 from federation.errors import FederateError
 from federation.migration.progress import Placed, until
 from federation.migration.promote import POLICY_SECONDS

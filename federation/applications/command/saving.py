@@ -1,16 +1,14 @@
 """Plans how the objects that programs write travel with the data."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from cluster.api.resources import Resource, named
-from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.carrying.table import RBAC, is_custom
 from cluster.data.applications.changes.privileges import USER
-from cluster.data.applications.changes.saved_objects import FIELD, SavedObjects
+from cluster.data.applications.changes.saved_objects import SavedObjects
 from cluster.data.applications.writers import is_declared, is_person
-from cluster.data.kinds import DEFINITIONS, KEYED_KINDS, SCHEDULES, kind_of
-from cluster.earlier_releases import for_releases_until
+from cluster.data.kinds import KEYED_KINDS, kind_of
 from cluster.machinery.objects import Object, name_of
 from federation.applications.command.takeover import Takeover
 from federation.applications.description.objects import own_object
@@ -25,21 +23,14 @@ class Saving:
     """For the schedule's `savedObjects`."""
     access: Sequence[tuple[Resource, Object, str]] = ()
     """A Role and its binding, each with the field to write, with which a restore may write the custom resources."""
-    limits: Sequence[str] = ()
 
 
 def role_name(namespace: str) -> str:
     return f"{namespace}-saved-objects"
 
 
-async def plan_saving(
-    takeover: Takeover, clusters: Mapping[str, ApiClient | None], schedule: Object | None, workloads: Sequence[Object]
-) -> Saving:
-    """`clusters` has a client for those that are ready. Raises ApiError."""
+def plan_saving(takeover: Takeover, schedule: Object | None, workloads: Sequence[Object]) -> Saving:
     stored, namespace = SavedObjects.of(schedule["spec"] if schedule else {}), name_of(takeover.namespace)
-    if not stored.entries and (why := await _why_unable(takeover.promoter.federation, clusters)):
-        lacking = "Of what programs write, only the Secrets that exist now fail over"
-        return Saving(limits=[f"{lacking}, because {why}. Change that, and repeat this command."])
     entries = {*stored.entries, *_entries(takeover, workloads)}
     kinds = SavedObjects(entries=entries).kinds
     custom = {
@@ -48,23 +39,6 @@ async def plan_saving(
         if is_custom(obj := {"apiVersion": version, "kind": kind}) and kind_of(obj) in kinds
     }
     return Saving(entries, _access(namespace, custom) if custom else ())
-
-
-@for_releases_until("0.4.0")
-async def _why_unable(federation: ApiClient, clusters: Mapping[str, ApiClient | None]) -> str:
-    """Name a server that may not know the field. Such a member would reject the schedule."""
-    spec = {"schedule": "@daily", "repository": {"url": "claim:trial", "secretName": "trial"}, FIELD: [*KEYED_KINDS]}
-    trial = {"metadata": {"generateName": "trial-", "namespace": "default"}, "spec": spec}
-    if FIELD not in (await federation.create(SCHEDULES, trial, params={"dryRun": "All"}))["spec"]:
-        return "the federation runs an earlier release"
-    for name, client in clusters.items():
-        if client is None:
-            return f"{name} is not ready"
-        definition = await get_or_none(client, DEFINITIONS, SCHEDULES.qualified)
-        schema = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"] if definition else None
-        if schema is None or FIELD not in schema["properties"]["spec"]["properties"]:
-            return f"{name} runs an earlier release"
-    return ""
 
 
 def _entries(takeover: Takeover, workloads: Sequence[Object]) -> set[str]:

@@ -34,6 +34,7 @@ from federation.applications.command.definitions import Definitions, plan_defini
 from federation.applications.command.options import Options, rejected
 from federation.applications.command.privileges import describe, namespace_template, privileged_objects
 from federation.applications.command.releases import Releases, outside_objects, read_releases, record_kind
+from federation.applications.description.objects import pin_name
 from federation.membership.gitops import gitops_warnings
 from federation.membership.retention.marks import is_managed
 from federation.migration.pinned_policies import pin, selector_for, selectors_of
@@ -44,11 +45,6 @@ from federation.placement.not_propagated import is_propagated_kind
 from federation.placement.policies import EVERYTHING
 
 _SECONDS = 120
-
-
-def pin_name(namespace: str) -> str:
-    """The policy that keeps a namespace in its cluster until its schedule has a place."""
-    return f"{namespace[:50].rstrip('-')}-takeover"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

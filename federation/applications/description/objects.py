@@ -1,27 +1,30 @@
-"""Builds the policy and the schedule that protect a namespace. What an earlier run or the user has set stays. Pure."""
+"""Builds the policy and the schedule that protect a namespace. Their fields that no spec decides stay. Pure."""
 
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from cluster.api.resources import Resource
-from cluster.data.kinds import RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
-from cluster.machinery.objects import Object, copy_object, labels_of
+from cluster.data.kinds import KEYED_KINDS, RETENTION_SCOPE, SCHEDULES, WHOLE_HISTORY
+from cluster.machinery.objects import Object, labels_of, name_of
 from federation.api.resources import PROPAGATION_POLICIES
-from federation.applications.description import settings
-from federation.applications.description.settings import Basis, Choices, recorded_basis
+from federation.applications.description.settings import affinities_for, policy_fields, schedule_fields, with_fields
+from federation.applications.description.spec import Protection
+from federation.membership.abilities import abilities_of
 from federation.placement.policies import EVERYTHING
 
 PROTECTION = "federation.hanse.io/protection"
 """Label of the objects that `federate protect`, or the federation for a ProtectedApplication, has written."""
 _RETENTION = {"last": 12, "hourly": 24, "daily": 7, "weekly": 4, "monthly": 6}
-WEEKLY = "0 3 * * 0"
 
 
 def is_own(obj: Object) -> bool:
     return PROTECTION in labels_of(obj)
 
 
-def secret_name(namespace: str) -> str:
-    return f"{namespace}-repository"
+def pin_name(namespace: str) -> str:
+    """Return the name of the policy that keeps a namespace in its cluster during the takeover."""
+    return f"{namespace[:50].rstrip('-')}-takeover"
 
 
 def own_object(resource: Resource, namespace: str, name: str, **fields: Object) -> Object:
@@ -37,119 +40,61 @@ def group_of(policy: Object | None) -> list[str]:
     return list(data_of(policy).get("group") or ())
 
 
-def set_group(data: Object, namespaces: Sequence[str]) -> None:
-    """Name the group in a policy's `failover.data`. One namespace is no group."""
-    if namespaces[1:]:
-        data["group"] = list(namespaces)
-    else:
-        data.pop("group", None)
+def group_patch(namespaces: Sequence[str]) -> Object:
+    """Return the merge patch that gives a policy this group. One namespace is no group."""
+    return {"spec": {"failover": {"data": {"group": list(namespaces) if namespaces[1:] else None}}}}
 
 
-def affinities_for(clusters: Sequence[str]) -> list[Object]:
-    names = ["primary", "standby", *(f"standby-{number}" for number in range(2, len(clusters)))]
-    return [{"affinityName": name, "clusterNames": [each]} for name, each in zip(names, clusters, strict=True)]
+def named_clusters(policy: Object | None) -> list[str]:
+    """Return the clusters of a policy that names them one by one, as a spec does, and otherwise none."""
+    groups = (policy or {}).get("spec", {}).get("placement", {}).get("clusterAffinities") or []
+    names = [name for group in groups for name in group.get("clusterNames") or ()]
+    return names if len(set(names)) == len(names) > 1 and groups == affinities_for(names) else []
 
 
-def priority_above(stored: Object | None, lower: Iterable[Object]) -> int:
+def priority_above(lower: Iterable[Object]) -> int:
     """Return the priority with which the protection's policy takes precedence over these."""
-    own = stored["spec"].get("priority", 0) if stored else 1
-    return int(max([own, *(policy["spec"].get("priority", 0) + 1 for policy in lower)]))
+    return int(max([1, *(policy["spec"].get("priority", 0) + 1 for policy in lower)]))
+
+
+def with_defaults(wanted: Protection, policy: Object | None, clusters: Iterable[Object]) -> Protection:
+    """Turn on the warm standby and fencing if the spec omits them, and the policy has them or its clusters can."""
+    data, members = data_of(policy), {name_of(cluster): cluster for cluster in clusters}
+    names = (wanted.cluster, *wanted.standbys)
+    able = [abilities_of(members[name]) for name in names] if members.keys() >= set(names) else []
+    can_be_warm = bool(able) and able[0].warm_standby and any(each.warm_standby for each in able[1:])
+    can_fence = bool(able) and all(each.fencing for each in able)
+    is_warm = "warmStandby" in data or can_be_warm if wanted.warm_standby is None else wanted.warm_standby
+    return replace(
+        wanted,
+        warm_standby=is_warm and "replication" not in data,
+        fencing=bool(data.get("fencing")) or can_fence if wanted.fencing is None else wanted.fencing,
+    )
 
 
 def policy_object(
-    options: Choices,
-    stored: Object | None,
-    clusters: Sequence[str],
-    priority: int,
-    *,
-    is_warm: bool,
-    can_fence: bool,
-    takes_snapshots: bool = False,
+    wanted: Protection, namespace: str, group: Sequence[str], stored: Object | None, others: Iterable[Object]
 ) -> Object:
-    """`clusters` begins with the primary. If it is empty, the stored policy keeps its own."""
-    spec: Object = copy_object(stored["spec"]) if stored else {"resourceSelectors": [dict(EVERYTHING)]}
-    if clusters:
-        spec["placement"] = {"clusterAffinities": affinities_for(clusters)}
-    if priority > spec.get("priority", 0):
-        spec["priority"] = priority
-    data = spec.setdefault("failover", {}).setdefault("data", {"backupSchedule": options.namespace})
-    set_group(data, options.group)
-    if can_fence:
-        data.setdefault("fencing", True)
-    else:
-        data.pop("fencing", None)
-    if is_warm and "replication" not in data:
-        data.setdefault("warmStandby", {})
-    before = recorded_basis(stored, data_of(stored)) if stored and data_of(stored) else None
-    limit = options.loss_seconds or (before.max_loss_seconds if before and not options.drops_loss_limit else 0)
-    downtime = before.max_downtime_seconds if before and not options.drops_downtime_limit else 0
-    basis = Basis(
-        warm=is_warm and not (limit and "replication" in data),  # beside replicas, the limit applies to the backups
-        fencing=bool(data.get("fencing")),
-        max_loss_seconds=limit,
-        max_downtime_seconds=options.recovery_seconds or downtime,
-        # A repeated command must not raise the possible loss of a namespace that is already protected.
-        snapshots=takes_snapshots and (before is None or before.snapshots),
-    )
-    settings.set_loss(data, before, basis, is_given=bool(options.loss_seconds))
-    settings.set_timers(spec["failover"], before, basis, is_given=bool(options.recovery_seconds))
-    policy = own_object(PROPAGATION_POLICIES, options.namespace, options.namespace, spec=spec)
-    policy["metadata"]["annotations"] = basis.annotations()
-    return policy
+    """Return the policy. A new one takes precedence over the `others`."""
+    new = {"resourceSelectors": [dict(EVERYTHING)], "priority": priority_above(others)}
+    spec: Object = stored["spec"] if stored else new
+    if not data_of(stored) and "clusterAffinity" in spec.get("placement", ()):  # that of `unprotected_spec`
+        spec = {**spec, "placement": {}}
+    spec = with_fields(spec, policy_fields(wanted, namespace, group, spec))
+    return own_object(PROPAGATION_POLICIES, namespace, namespace, spec=spec)
 
 
-def basis_of(policy: Object) -> Basis:
-    return recorded_basis(policy, data_of(policy))
-
-
-def why_limit_is_unattainable(policy: Object) -> str:
-    """Name a limit that the data would always exceed, because then no failover would start by itself."""
-    basis, limit = basis_of(policy), data_of(policy).get("maxAgeSeconds")
-    what = "a warm standby's copies" if basis.warm else "backups without a warm standby"
-    return (
-        f"{what} cannot keep the loss within {limit} s" if limit == basis.max_loss_seconds < basis.minimum_loss else ""
-    )
-
-
-def unprotected_spec(stored: Object, cluster: str) -> Object:
-    """Without a policy, the workloads would spread over all members, and start there on empty claims."""
-    spec = {field: value for field, value in stored["spec"].items() if field != "failover"}
-    placement = {"clusterAffinity": {"clusterNames": [cluster]}, "clusterTolerations": [{"operator": "Exists"}]}
-    return {**spec, "placement": placement}
-
-
-def schedule_object(
-    options: Choices,
-    stored: Object | None,
-    policies: tuple[Object | None, Object],
-    url: str,
-    check: Object | None,
-    **named: Iterable[str],
-) -> Object:
-    """Build the schedule for the stored and the new policy. `named` has further entries of its lists."""
-    namespace = options.namespace
-    spec: Object = copy_object(stored["spec"]) if stored else {"retention": dict(_RETENTION)}
-    before, basis = recorded_basis(stored, data_of(policies[0])) if stored else None, basis_of(policies[1])
-    settings.set_backup_interval(spec, before, basis, is_given=bool(options.loss_seconds))
-    spec["repository"] = {"secretName": secret_name(namespace), **spec.get("repository", {}), "url": url}
-    if options.drills is False:
-        spec.pop("drill", None)
-    elif options.drills or check or not stored:
-        spec.setdefault("drill", {"schedule": WEEKLY}).update({"check": check} if check else {})
-    if options.consistency:
-        spec["consistency"] = options.consistency
-    for field, names in named.items():
-        if merged := sorted({*names, *(spec.get(field) or ())}):
-            spec[field] = merged
+def schedule_object(wanted: Protection, namespace: str, stored: Object | None) -> Object:
+    spec = stored["spec"] if stored else {"retention": dict(_RETENTION), "savedObjects": sorted(KEYED_KINDS)}
+    spec = with_fields(spec, schedule_fields(wanted, namespace, spec))
     schedule = own_object(SCHEDULES, namespace, namespace, spec=spec)
-    schedule["metadata"]["annotations"] = basis.annotations()
     if not stored:  # for an existing schedule, this would be the consent to delete older backups
-        schedule["metadata"]["annotations"][RETENTION_SCOPE] = WHOLE_HISTORY
+        schedule["metadata"]["annotations"] = {RETENTION_SCOPE: WHOLE_HISTORY}
     return schedule
 
 
-def for_repository(obj: Object) -> Object:
-    """Return the object for a Git repository, without the request for a single drill."""
-    copy = copy_object(obj)
-    copy["spec"].get("drill", {}).pop("request", None)
-    return copy
+def unprotected_spec(stored: Object, cluster: str) -> Object:
+    """Return a policy's spec that only keeps the workloads in one cluster. In others, they would start empty."""
+    spec = {field: value for field, value in stored["spec"].items() if field != "failover"}
+    placement = {"clusterAffinity": {"clusterNames": [cluster]}, "clusterTolerations": [{"operator": "Exists"}]}
+    return {**spec, "placement": placement}

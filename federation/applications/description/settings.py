@@ -1,132 +1,149 @@
 """
-Derives the objectives, timers and intervals of a protected namespace from the options and from what the sites can do.
+The table of the fields of a policy and a schedule that follow from the spec of a ProtectedApplication. Pure.
 
-Each object records the basis of its settings. A value that differs from what that basis gives is the user's own edit,
-so a later run can change the others. Pure.
+The controller writes them, and admission warns of their edits. All other fields are the user's.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
-
-import msgspec
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, NamedTuple
 
 from cluster.data.copies.passes import longest_interval
-from cluster.machinery.objects import Object, annotations_of
+from cluster.machinery.json_values import json_equal
+from cluster.machinery.objects import Object, copy_object
+from federation.applications.description.spec import WEEKLY, Protection, secret_name
 from federation.placement.waits import FROM_OBJECTIVE, SHORTEST_RECOVERY
 
-BASIS = "federation.hanse.io/protection-basis"
 COPY_SECONDS = 5
 WARM_MINIMUM_LOSS, COLD_MINIMUM_LOSS = 15, 60
 """The lowest limits in seconds. The loss counts until the federation notices that a site is silent."""
 _WARM_LOSS_SECONDS, _COLD_LOSS_SECONDS = 60, 900
 _WARM_BACKUP_SECONDS = 900
-_SNAPSHOT_LOSS_SECONDS = 3 * 3600
-"""Gives one backup an hour. Each creates a snapshot and a disk, which providers limit, and reads every file."""
 _DEFAULT_TOLERATION = 30
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Choices:
-    """What a user asks for in one namespace. An empty value keeps the earlier one, or else has its default."""
-
-    namespace: str
-    group: Sequence[str] = ()
-    """The namespaces that form one application with it. A plan's options have all, also its own."""
-    loss_seconds: int = 0
-    recovery_seconds: int = 0
-    drops_loss_limit: bool = False
-    drops_downtime_limit: bool = False
-    consistency: str = ""
-    drills: bool | None = None
+class Derived(NamedTuple):
+    path: str
+    """The field, below the object's `spec`."""
+    value: object
+    """None if the field is not set."""
+    source: str
+    """The field of the ProtectedApplication's spec that decides it. Empty if only the end of the protection does."""
 
 
-class Basis(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    warm: bool = False
-    fencing: bool = False
-    max_loss_seconds: int = 0
-    max_downtime_seconds: int = 0
-    snapshots: bool = False
-    """Whether the defaults are those for backups that read clones of CSI snapshots."""
-
-    @property
-    def minimum_loss(self) -> int:
-        return WARM_MINIMUM_LOSS if self.warm else COLD_MINIMUM_LOSS
-
-    def annotations(self) -> dict[str, str]:
-        return {BASIS: msgspec.json.encode(self).decode()}
+def loss_objective(wanted: Protection) -> int:
+    default = _WARM_LOSS_SECONDS if wanted.warm_standby else _COLD_LOSS_SECONDS
+    return wanted.loss_objective_seconds or wanted.max_loss_seconds or default
 
 
-class _Settings(NamedTuple):
-    """None stands for a field that is not set."""
-
-    limit: int | None = None
-    loss: int | None = None
-    copy_interval: int | None = None
-    recovery: int | None = None
-    schedule: str | None = None
-
-    @property
-    def timers(self) -> str | None:
-        return FROM_OBJECTIVE if self.recovery else None
+def recovery_objective(wanted: Protection) -> int | None:
+    return wanted.max_downtime_seconds or (SHORTEST_RECOVERY if wanted.warm_standby and wanted.fencing else None)
 
 
-def _settings(basis: Basis | None) -> _Settings:
-    if basis is None:
-        return _Settings()
-    limit = basis.max_loss_seconds
-    cold_loss = _SNAPSHOT_LOSS_SECONDS if basis.snapshots else _COLD_LOSS_SECONDS
-    loss = limit or (_WARM_LOSS_SECONDS if basis.warm else cold_loss)
-    # A copy or a backup itself takes a while, and one may fail.
-    seconds = _WARM_BACKUP_SECONDS if basis.warm else max(loss, COLD_MINIMUM_LOSS) // 3
-    return _Settings(
-        limit=limit or None,
-        loss=loss,
-        copy_interval=max(1, min(COPY_SECONDS, longest_interval(limit))) if limit and basis.warm else None,
-        recovery=basis.max_downtime_seconds or (SHORTEST_RECOVERY if basis.warm and basis.fencing else None),
-        schedule=f"@every {seconds}s" if seconds % 60 else f"@every {seconds // 60}m",
+def backup_schedule(wanted: Protection) -> str:
+    """Return when backups run. Without a warm standby, three fit into the objective, because one may fail."""
+    loss = min(loss_objective(wanted), wanted.max_loss_seconds or loss_objective(wanted))
+    seconds = _WARM_BACKUP_SECONDS if wanted.warm_standby else max(loss, COLD_MINIMUM_LOSS) // 3
+    return wanted.schedule or (f"@every {seconds}s" if seconds % 60 else f"@every {seconds // 60}m")
+
+
+def minimum_loss(wanted: Protection) -> int:
+    return WARM_MINIMUM_LOSS if wanted.warm_standby else COLD_MINIMUM_LOSS
+
+
+def why_limit_is_unattainable(wanted: Protection) -> str:
+    """Name a limit that the data would always exceed, because then no failover would start by itself."""
+    what, limit = "a warm standby's copies", wanted.max_loss_seconds
+    what = what if wanted.warm_standby else "backups without a warm standby"
+    return f"{what} cannot keep the loss within {limit} s" if 0 < limit < minimum_loss(wanted) else ""
+
+
+def affinities_for(clusters: Sequence[str]) -> list[Object]:
+    names = ["primary", "standby", *(f"standby-{number}" for number in range(2, len(clusters)))]
+    return [{"affinityName": name, "clusterNames": [each]} for name, each in zip(names, clusters, strict=True)]
+
+
+def policy_fields(wanted: Protection, namespace: str, group: Sequence[str], stored: Object) -> Iterator[Derived]:
+    """Yield the derived fields of a policy whose spec is `stored`."""
+    data, limit = value_at(stored, "failover.data") or {}, wanted.max_loss_seconds
+    yield Derived("failover.data.backupSchedule", namespace, "")
+    if wanted.cluster:
+        yield Derived("placement.clusterAffinities", affinities_for([wanted.cluster, *wanted.standbys]), "standbys")
+        yield Derived("placement.clusterAffinity", None, "standbys")
+    if wanted.priority > stored.get("priority", 0):
+        yield Derived("priority", wanted.priority, "priority")
+    yield Derived("failover.data.group", list(group) if group[1:] else None, "namespaces")
+    if bool(data.get("fencing")) != bool(wanted.fencing):
+        yield Derived("failover.data.fencing", wanted.fencing or None, "fencing")
+    yield Derived(
+        "failover.data.warmStandby", data.get("warmStandby", {}) if wanted.warm_standby else None, "warmStandby"
+    )
+    yield Derived("failover.data.maxAgeSeconds", limit or None, "maxLossSeconds")
+    interval, longest = (
+        data.get("warmStandby", {}).get("intervalSeconds", COPY_SECONDS),
+        max(1, longest_interval(limit)),
+    )
+    if wanted.warm_standby and limit and interval > longest:
+        yield Derived("failover.data.warmStandby.intervalSeconds", longest, "maxLossSeconds")
+    yield Derived("failover.data.objectives.lossSeconds", loss_objective(wanted), "lossObjectiveSeconds")
+    recovery = recovery_objective(wanted)
+    yield Derived("failover.data.objectives.recoverySeconds", recovery, "maxDowntimeSeconds")
+    yield Derived("failover.data.timers", FROM_OBJECTIVE if recovery else None, "maxDowntimeSeconds")
+    if recovery and value_at(stored, "failover.tolerationSeconds") not in (None, _DEFAULT_TOLERATION):
+        yield Derived("failover.tolerationSeconds", None, "maxDowntimeSeconds")
+
+
+def schedule_fields(wanted: Protection, namespace: str, stored: Object) -> Iterator[Derived]:
+    """Yield the derived fields of a schedule whose spec is `stored`. Its lists may have more than the spec names."""
+    yield Derived("schedule", backup_schedule(wanted), "schedule")
+    yield Derived("repository.url", wanted.bucket.url, "bucket.url")
+    yield Derived("repository.secretName", wanted.bucket.secret_name or secret_name(namespace), "bucket.secretName")
+    yield Derived("consistency", wanted.consistency or None, "consistency")
+    yield Derived("drill", stored.get("drill", {}) if wanted.drill.enabled else None, "drill.enabled")
+    if wanted.drill.enabled:
+        yield Derived("drill.schedule", wanted.drill.schedule or WEEKLY, "drill.schedule")
+        yield Derived("drill.check", wanted.drill.check, "drill.check")
+    for name, entries in (
+        ("claims", wanted.claims),
+        ("secrets", wanted.secrets),
+        ("savedObjects", wanted.saved_objects),
+    ):
+        if not set(entries) <= (present := set(stored.get(name) or ())):
+            yield Derived(name, sorted({*entries, *present}), name)
+
+
+def value_at(spec: Object, path: str) -> Any:
+    value: Any = spec
+    for name in path.split("."):
+        value = value.get(name) if isinstance(value, dict) else None
+    return value
+
+
+def _differing(spec: Object, fields: Iterable[Derived]) -> list[Derived]:
+    """Return the fields that have another value in the spec."""
+    return [field for field in fields if not json_equal(value_at(spec, field.path), field.value)]
+
+
+def changes(
+    wanted: Protection, namespace: str, group: Sequence[str], policy: Object | None, schedule: Object | None
+) -> tuple[list[Derived], list[Derived]]:
+    """Return the derived fields in which the policy and the schedule differ from the spec."""
+    of_policy, of_schedule = policy["spec"] if policy else {}, schedule["spec"] if schedule else {}
+    return (
+        _differing(of_policy, policy_fields(wanted, namespace, group, of_policy)),
+        _differing(of_schedule, schedule_fields(wanted, namespace, of_schedule)),
     )
 
 
-def recorded_basis(obj: Object, data: Object) -> Basis:
-    """Return the object's basis. Without a valid one, no option counts as given. `data` is the policy's."""
-    try:
-        return msgspec.json.decode(annotations_of(obj).get(BASIS, ""), type=Basis)
-    except msgspec.DecodeError:
-        return Basis(warm="warmStandby" in data, fencing=bool(data.get("fencing")))
-
-
-def set_field(fields: Object, name: str, value: object) -> None:
-    if value is None:
-        fields.pop(name, None)
-    else:
-        fields[name] = value
-
-
-def set_loss(data: Object, before: Basis | None, basis: Basis, *, is_given: bool) -> None:
-    """Set the limit, the objective and the interval in `failover.data`. An option that `is_given` overrides edits."""
-    old, new = _settings(before), _settings(basis)
-    for fields, name, chosen, wanted in (
-        (data, "maxAgeSeconds", old.limit, new.limit),
-        (data.setdefault("objectives", {}), "lossSeconds", old.loss, new.loss),
-        (data.get("warmStandby", {}), "intervalSeconds", old.copy_interval, new.copy_interval),
-    ):
-        if is_given or fields.get(name) == chosen:
-            set_field(fields, name, wanted)
-
-
-def set_timers(failover: Object, before: Basis | None, basis: Basis, *, is_given: bool) -> None:
-    """Set the recovery objective and the timers. They depend on each other, so an edit of one keeps all."""
-    old, new, data = _settings(before), _settings(basis), failover["data"]
-    objectives, toleration = data.setdefault("objectives", {}), failover.get("tolerationSeconds", _DEFAULT_TOLERATION)
-    present = objectives.get("recoverySeconds"), data.get("timers"), toleration
-    if is_given or present == (old.recovery, old.timers, _DEFAULT_TOLERATION):
-        set_field(objectives, "recoverySeconds", new.recovery)
-        set_field(data, "timers", new.timers)
-        if toleration != _DEFAULT_TOLERATION:
-            del failover["tolerationSeconds"]
-
-
-def set_backup_interval(spec: Object, before: Basis | None, basis: Basis, *, is_given: bool) -> None:
-    if is_given or spec.get("schedule") == _settings(before).schedule:
-        spec["schedule"] = _settings(basis).schedule
+def with_fields(spec: Object, fields: Iterable[Derived]) -> Object:
+    """Return a copy of the spec that has these values."""
+    result = copy_object(spec)
+    for field in _differing(spec, fields):
+        *parents, name = field.path.split(".")
+        holder = result
+        for parent in parents:
+            holder = holder.setdefault(parent, {})
+        if field.value is None:
+            del holder[name]
+        else:
+            holder[name] = field.value
+    return result

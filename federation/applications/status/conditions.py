@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from cluster.acme.conditions import next_condition
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
-from federation.api.records.application import StoredPart, has_new_spec
+from federation.api.records.application import StoredPart, has_new_spec, spec_error
 from federation.api.records.current_copies import with_current_copy
 from federation.api.records.reasons import Reason
 from federation.api.records.state import DataState
@@ -14,7 +14,7 @@ from federation.applications.status.summary import AT_RISK, PROTECTED, WORST_FIR
 
 _SURVIVES = "the application would run again without a command if its site or any one node were lost"
 _NO_STATE = Problem(Reason.NOT_CHECKED, "its policy or its BackupSchedule does not exist, or is not in effect")
-_OF_SPEC = ("observedGeneration", "specError")
+_OF_SPEC = ("observedGeneration", "namespaceUIDs", "specError", "lastRevert")
 """The fields that the controller of specs writes."""
 
 
@@ -30,8 +30,8 @@ def application_status(
     old = (stored or {}).get("status") or {}
     state, cause = _worst(states, now) if states else (AT_RISK, _NO_STATE)
     status: Object = {"state": state, **{name: old[name] for name in _OF_SPEC if name in old}}
-    if stored is not None and has_new_spec(stored):
-        cause = Problem(Reason.SPEC_NOT_APPLIED, old.get("specError") or "the federation has not read the spec yet")
+    if stored is not None and (has_new_spec(stored) or spec_error(stored)):
+        cause = Problem(Reason.SPEC_NOT_APPLIED, spec_error(stored) or "the federation has not read the spec yet")
     reason, message = (str(cause.reason), cause.message) if cause else (state, _SURVIVES)
     condition = next_condition(stored, PROTECTED, cause is None, reason, message, now.timestamp())
     condition["observedGeneration"] = stored["metadata"]["generation"] if stored else 1

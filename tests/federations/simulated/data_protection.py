@@ -8,11 +8,12 @@ from cluster.data.applications.helm_records import write_release
 from cluster.data.applications.selection import list_all
 from cluster.machinery import yaml_document
 from cluster.machinery.objects import Object, name_of
-from federation.api.resources import CLUSTERS
+from federation.api.resources import CLUSTERS, PROTECTED_APPLICATIONS
 from federation.applications.command.command import Protector
 from federation.applications.command.keys.choice import bucket_at
 from federation.applications.command.options import Options
 from federation.applications.command.plan import Federation
+from federation.applications.description.spec import describing
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_applications import Manifest
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE, DataHistory
@@ -54,6 +55,18 @@ async def protect(history: DataHistory, seconds: float = 600, **options: object)
     wanted = Options(**{"namespace": NAMESPACE, "bucket": BUCKET, **options})
     await (await protector(history, lines)).protect(wanted, seconds)
     return lines
+
+
+async def change_spec(history: DataHistory, namespace: str = NAMESPACE, **fields: object) -> bool:
+    """Merge the fields into the settings of a namespace, and return whether a spec describes it."""
+    api = history.stack.api
+    if (application := describing(namespace, await list_all(api, PROTECTED_APPLICATIONS))) is None:
+        return False
+    own = name_of(application)
+    patch = {"spec": fields if own == namespace else {"overrides": {namespace: fields}}}
+    await api.patch(PROTECTED_APPLICATIONS, own, patch, namespace=own)
+    await asyncio.sleep(1)
+    return True
 
 
 async def install(history: DataHistory, objects: list[Manifest], cluster: str = "east") -> None:

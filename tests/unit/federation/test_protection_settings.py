@@ -1,33 +1,34 @@
 """The settings that `federate protect` derives, at first and when it is repeated."""
 
 import pytest
+from msgspec.structs import replace
 
 from federation.applications.command.claims import ClaimPlan
-from federation.applications.command.options import Options
+from federation.applications.command.options import Options, with_options
 from federation.applications.command.sites import Presence, choose_standbys
 from federation.applications.command.snapshots import snapshot_limits
 from federation.applications.description.objects import policy_object, schedule_object, unprotected_spec
-from federation.applications.description.settings import BASIS
+from federation.applications.description.spec import Bucket, Protection
 from federation.errors import WrongInputError
 
+NEW = Protection(Bucket("s3:https://s3.test/backups"), "east", ("west",), fencing=True)
 GIVEN = pytest.mark.parametrize("given", [{}, {"loss_seconds": 120}, {"recovery_seconds": 200}])
 
 
-def written(stored=(None, None), *, is_warm, snapshots=False, **given):
-    """Return the policy and the schedule of one run."""
-    options, (policy, schedule) = Options(namespace="shop", **given), stored
-    new = policy_object(
-        options, policy, ["east", "west"], 1, is_warm=is_warm, can_fence=True, takes_snapshots=snapshots
-    )
-    return new, schedule_object(options, schedule, (policy, new), "s3:https://s3.test/backups", None)
+def written(stored=(NEW, None, None), *, is_warm, snapshots=False, **given):
+    """Return the settings, the policy and the schedule after one run."""
+    options, (before, policy, schedule) = Options(namespace="shop", **given), stored
+    wanted = with_options(before, options, None, is_new=not policy, takes_snapshots=snapshots)
+    wanted = replace(wanted, warm_standby=is_warm)
+    return wanted, policy_object(wanted, "shop", (), policy, ()), schedule_object(wanted, "shop", schedule)
 
 
 def specs(objects):
-    return [obj["spec"] for obj in objects]
+    return [obj["spec"] for obj in objects[1:]]
 
 
 def data(objects):
-    return objects[0]["spec"]["failover"]["data"]
+    return objects[1]["spec"]["failover"]["data"]
 
 
 def test_only_a_given_loss_is_a_limit():
@@ -43,40 +44,17 @@ def test_a_later_conversion_gives_the_settings_of_a_warm_start(given):
     assert specs(converted) == specs(written(is_warm=True, **given))
 
 
-@GIVEN
-def test_protection_after_a_removal_has_the_same_settings(given):
-    first = written(is_warm=True, **given)
-    removed = {**first[0], "spec": unprotected_spec(first[0], "east")}
-    assert written((removed, None), is_warm=True, **given) == first
-
-
-def test_edits_outlast_a_conversion_until_an_option_names_them():
-    cold = policy, schedule = written(is_warm=False)
-    policy["spec"]["failover"]["tolerationSeconds"] = 300
-    data(cold).update(maxAgeSeconds=3600, objectives={"lossSeconds": 600})
-    schedule["spec"]["schedule"] = "@hourly"
-
-    warm = written(cold, is_warm=True)
-
-    assert warm[0]["spec"]["failover"] == {"tolerationSeconds": 300, "data": {**data(cold), "warmStandby": {}}}
-    assert warm[1]["spec"] == schedule["spec"]
-    given = {"is_warm": True, "loss_seconds": 60, "recovery_seconds": 60}
-    assert specs(written(warm, **given)) == specs(written(**given))
-
-
-@pytest.mark.parametrize("was_warm", [False, True])
-def test_objects_without_a_basis_have_the_defaults_of_their_standby(was_warm):
-    stored = written(is_warm=was_warm)
-    for obj in stored:
-        del obj["metadata"]["annotations"][BASIS]
-    assert specs(written(stored, is_warm=True)) == specs(written(is_warm=True))
+def test_protection_after_a_removal_has_the_same_settings():
+    first = written(is_warm=True)
+    removed = {**first[1], "spec": unprotected_spec(first[1], "east")}
+    assert written((NEW, removed, None), is_warm=True) == first
 
 
 def test_backups_from_snapshots_are_hourly_unless_a_limit_or_an_earlier_run_has_chosen():
     hourly = written(is_warm=False, snapshots=True)
-    assert (hourly[1]["spec"]["schedule"], data(hourly)["objectives"]) == ("@every 60m", {"lossSeconds": 10800})
-    assert written(hourly, is_warm=False, snapshots=True)[1]["spec"] == hourly[1]["spec"]
-    assert written(hourly, is_warm=False, snapshots=True, loss_seconds=3600)[1]["spec"]["schedule"] == "@every 20m"
+    assert (hourly[2]["spec"]["schedule"], data(hourly)["objectives"]) == ("@every 60m", {"lossSeconds": 10800})
+    assert specs(written(hourly, is_warm=False, snapshots=True)) == specs(hourly)
+    assert written(hourly, is_warm=False, snapshots=True, loss_seconds=3600)[2]["spec"]["schedule"] == "@every 20m"
     live = written(is_warm=False)
     assert specs(written(live, is_warm=False, snapshots=True)) == specs(written(hourly, is_warm=False)) == specs(live)
 

@@ -2,14 +2,22 @@
 
 from msgspec.structs import replace
 
-from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.selection import list_all
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.operation import DeletionRef, Spec, Type
 from federation.api.resources import DATA_OPERATIONS
-from federation.applications.operations.deletions.record import DELETED_FROM, Ending, deletions_in, ending_secret
+from federation.applications.operations.deletions.objects import to_create
+from federation.applications.operations.deletions.record import (
+    DELETED_FROM,
+    Ending,
+    deletions_in,
+    ending_secret,
+    entry_of,
+)
+from federation.membership.retention.kept_objects import unpacked
 
 NOT_KEPT, DISCARDED = "the deletion is no longer kept", "the deletion was discarded meanwhile"
 
@@ -27,6 +35,17 @@ def undelete_manifest(deletion: DeletionRef, cluster: str, *, force: bool, name:
 async def read_secrets(client: ApiClient, namespace: str) -> list[Object]:
     """Return the entries and endings of a namespace. A cache may lack the last of them."""
     return await list_all(client, SECRETS, SYSTEM_NAMESPACE, f"{DELETED_FROM}={namespace}")
+
+
+async def last_deleted(client: ApiClient, resource: Resource, name: str, namespace: Object) -> Object | None:
+    """Return the newest kept object with this name in a Namespace, in the form in which it is created again."""
+    wanted = resource.qualified, name, namespace["metadata"]["uid"]
+    kept = {
+        entry.time: secret
+        for secret in await read_secrets(client, name_of(namespace))
+        if (entry := entry_of(secret)) and (entry.resource.qualified, entry.name, entry.namespace_uid) == wanted
+    }
+    return to_create(obj) if kept and (obj := unpacked(kept[max(kept)])) else None
 
 
 async def write_ending(client: ApiClient, ending: Ending, stored: Object | None) -> None:

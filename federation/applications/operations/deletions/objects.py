@@ -27,9 +27,15 @@ def is_policy(obj: Object) -> bool:
     return any((kind.api_version, kind.kind) == (obj["apiVersion"], obj["kind"]) for kind in POLICIES)
 
 
+def is_description(obj: Object) -> bool:
+    """Return whether the object is a ProtectedApplication with a spec. The federation creates the others itself."""
+    kind = own.PROTECTED_APPLICATIONS
+    return (obj["apiVersion"], obj["kind"]) == (kind.api_version, kind.kind) and bool(obj.get("spec"))
+
+
 def is_kept(resource: Resource, obj: Object) -> bool:
     """Return whether a user wrote the object, and it belongs to a namespace or to a Helm release in one."""
-    if is_policy(obj) or resource.qualified == "namespaces":
+    if is_policy(obj) or is_description(obj) or resource.qualified == "namespaces":
         return True
     is_owned = resource.namespaced or is_shared_part(obj)
     return is_owned and is_propagated_kind(resource) and not (stays(obj, Way.UNDO) or snapshot_source(obj))
@@ -47,6 +53,8 @@ def role_of(
     """Return the role, or None for an object that is not kept. `is_ending` if its namespace is being deleted."""
     schedules, kind = {application.schedule for application in applications}, (obj["apiVersion"], obj["kind"])
     if kind == ("v1", "Namespace") or (kind == (SCHEDULES.api_version, SCHEDULES.kind) and name_of(obj) in schedules):
+        return Role.PROTECTION
+    if is_description(obj):
         return Role.PROTECTION
     if is_policy(obj) and ((obj["spec"].get("failover") or {}).get("data") or {}).get("backupSchedule") in schedules:
         return Role.PROTECTION
@@ -89,9 +97,9 @@ def destroyed_claims(obj: Object, applications: Iterable[Application]) -> tuple[
 
 
 def in_restore_order(objects: Iterable[Object]) -> list[Object]:
-    """Sort policies first and BackupSchedules last, so that the first backup knows the claims of all workloads."""
+    """Sort policies first, and BackupSchedules and their spec last, so that the first backup knows all claims."""
     ordered = in_creation_order(objects)
-    return sorted(ordered, key=lambda obj: (not is_policy(obj), obj["kind"] == SCHEDULES.kind))
+    return sorted(ordered, key=lambda obj: (not is_policy(obj), is_description(obj), obj["kind"] == SCHEDULES.kind))
 
 
 def to_create(obj: Object) -> Object:

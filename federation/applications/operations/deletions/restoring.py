@@ -31,6 +31,7 @@ from federation.applications.members.volumes import end_pods_of, rebind, restore
 from federation.applications.operations.context import Refusal
 from federation.applications.operations.deletions.objects import (
     in_restore_order,
+    is_description,
     is_policy,
     later_metadata,
     stateful_set_claims,
@@ -256,6 +257,11 @@ class Restoring:
             wanted["metadata"]["labels"] = {**labels_of(wanted), LOCAL: "true"}
         live = await get_or_none(self.federation, resource, name, namespace)
         live = live or await self.federation.create(resource, wanted, params={"fieldManager": UNDOING_DELETION})
+        if is_description(obj) and not is_description(live):  # the federation has created it to keep the state
+            patch = {"metadata": wanted["metadata"], "spec": wanted["spec"]}
+            live = await self.federation.patch(
+                resource, name, patch, namespace=namespace, field_manager=UNDOING_DELETION
+            )
         if is_hidden and LOCAL in labels_of(live):
             await self.federation.patch(
                 resource, name, {"status": obj["status"]}, namespace=namespace, subresource="status"

@@ -35,7 +35,8 @@ async def wait_for_end_of_lease(state: MoveState) -> None:
     async def obstacle() -> str:
         for evidence in _evidence(state):
             if evidence.cannot_revoke:
-                remedy = f"make sure that it has stopped in {target}, and set failover.data.fencing to false"
+                field = "spec.fencing of the ProtectedApplication, or failover.data.fencing of your own policy,"
+                remedy = f"make sure that it has stopped in {target}, and set {field} to false"
                 raise Refused(f"{evidence.cannot_revoke}; to continue without the bucket, {remedy}")
             if why := why_not_switch(evidence, Replacement.REQUESTED):
                 return why

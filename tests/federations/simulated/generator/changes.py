@@ -24,6 +24,7 @@ from federation.host.data import operate
 from federation.host.deletions import find_deletion, list_deletions, restore
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_applications import in_namespace
+from tests.federations.simulated.data_protection import change_spec
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE, QUORUM, Site, workload_of
 from tests.federations.simulated.generator.shapes import MAX_REPLICAS
 from tests.federations.simulated.generator.world import World
@@ -33,6 +34,14 @@ RETURN_SECONDS = 150
 """How long the owner waits for the end of a turn."""
 KEEP_SECONDS = 40
 """How long the deletion of a reinstall is kept."""
+EDITS = {
+    "limit": {"failover": {"data": {"maxAgeSeconds": 1}}},
+    "clusters": {"placement": {"clusterAffinities": [{"affinityName": "only", "clusterNames": ["west"]}]}},
+    "no_failover": {"failover": None},
+    "bucket": {"repository": {"url": "s3:https://elsewhere.test/backups"}},
+    "no_policy": None,
+    "no_schedule": None,
+}
 
 
 async def _apply(world: World, title: str) -> None:
@@ -47,6 +56,25 @@ async def _apply(world: World, title: str) -> None:
 async def patch_schedule(world: World, title: str, **patch: object) -> None:
     patching = world.stack.tenant.patch(SCHEDULES, world.history.schedule, patch, namespace=NAMESPACE)
     await world.run(f"kubectl patch backupschedule: {title}", patching)
+
+
+async def edit_derived(world: World, what: str) -> None:
+    """Edit or delete the policy or the schedule of a spec. The federation reverts that, and the application stays."""
+    api, kind = world.stack.api, SCHEDULES if what in ("bucket", "no_schedule") else PROPAGATION_POLICIES
+    if world.story.has_faults or not await world.until(lambda: world.is_quiet, 100):
+        return
+    before, owner = (await api.get(kind, NAMESPACE, namespace=NAMESPACE))["spec"], world.owner
+    world.tell(f"$ kubectl: {what} in the {kind.kind}")
+    if spec := EDITS[what]:
+        await api.patch(kind, NAMESPACE, {"spec": spec}, namespace=NAMESPACE)
+    else:
+        await api.delete(kind, NAMESPACE, namespace=NAMESPACE)
+    world.predictions.changes()
+    await asyncio.sleep(15)
+    after = (await api.get(kind, NAMESPACE, namespace=NAMESPACE))["spec"]
+    world.expect(after == before and world.owner is owner, f"{before} has become {after}")
+    for deletion in () if spec else await list_deletions(api):
+        await restore(api, deletion, world.tell)
 
 
 async def scale(world: World, by_hand: str) -> None:
@@ -321,7 +349,7 @@ async def reinstall(world: World, claims: str, seconds: str) -> None:
         return
     keep = {"spec": {"failover": {"data": {"keepDeletedSeconds": KEEP_SECONDS}}}}
     await api.patch(PROPAGATION_POLICIES, NAMESPACE, keep, namespace=NAMESPACE)
-    await api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 30s"}}, namespace=NAMESPACE)
+    await change_spec(world.history, schedule="@every 30s")
     await asyncio.sleep(5)
     world.tell("$ helm uninstall")
     comparison.changes()

@@ -24,6 +24,7 @@ from federation.recovery.run import Contradiction, adopt, overwrite
 from federation.recovery.survey import survey
 from tests.federations.simulated.data_applications import DATABASE_RULE
 from tests.federations.simulated.data_nodes import POOL
+from tests.federations.simulated.data_protection import change_spec
 from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site
 from tests.federations.simulated.generator.changes import patch_schedule, start_operation
 from tests.federations.simulated.generator.world import REFUSALS, World
@@ -94,6 +95,9 @@ async def drill(world: World) -> None:
 
 async def set_drill(world: World, drill: dict | None) -> None:
     """A group is drilled only if each of its namespaces asks for that."""
+    wanted = {"enabled": bool(drill), "schedule": drill and drill["schedule"]}
+    for namespace in sorted({NAMESPACE, *world.story.parts}):
+        await world.run(f"kubectl patch papp, if any: {namespace}", change_spec(world.history, namespace, drill=wanted))
     await patch_schedule(world, "a drill" if drill else "no drill", spec={"drill": drill})
     for namespace in world.story.parts.keys() - {NAMESPACE}:
         patching = world.stack.tenant.patch(SCHEDULES, namespace, {"spec": {"drill": drill}}, namespace=namespace)

@@ -7,7 +7,7 @@ from cluster.api.resources import NAMESPACES, PODS, SECRETS
 from cluster.data.leases import maintenance
 from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.applications.description.objects import secret_name
+from federation.applications.description.spec import secret_name
 from tests.federations.simulated.data_applications import in_namespace, stateful_set
 from tests.federations.simulated.data_sites import CLAIM, FEDERATION, NAME, NAMESPACE
 from tests.federations.simulated.generator.changes import operate_on_data

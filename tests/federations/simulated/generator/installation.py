@@ -11,7 +11,7 @@ from cluster.api.resources import CONFIG_MAPS, ENDPOINTS, NAMESPACES, SERVICE_AC
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.data.kinds import DEFINITIONS
 from cluster.machinery.objects import copy_object, name_of
-from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES
+from federation.api.resources import CLUSTERS
 from federation.applications.command.options import Options
 from federation.errors import FederateError
 from tests.federations.simulated.data_applications import in_namespace
@@ -20,6 +20,7 @@ from tests.federations.simulated.data_groups import FRONT, install_in
 from tests.federations.simulated.data_history import NAMES, DataHistory, starting_application
 from tests.federations.simulated.data_protection import (
     BUCKET,
+    change_spec,
     create_notebook,
     install,
     lasting_pods,
@@ -134,9 +135,9 @@ async def _protect(history: DataHistory, shape: Shape) -> None:
         role = {"apiGroup": BINDINGS.group, "kind": "ClusterRole", "name": "edit"}
         await put(api, BINDINGS, FRONT, TENANT, roleRef=role, subjects=[{"kind": "User", "name": TENANT}])
     if shape.accepted_loss or shape.max_age:
-        limit = {"spec": {"failover": {"data": {"maxAgeSeconds": shape.max_age or None}}}}
+        limits = {"maxLossSeconds": shape.max_age, "lossObjectiveSeconds": shape.accepted_loss}
         for namespace in (NAMESPACE, *[FRONT] * shape.is_group):
-            await api.patch(PROPAGATION_POLICIES, namespace, limit, namespace=namespace)
+            await change_spec(history, namespace, **limits)
     assert before and lasting_pods(history) == before, "a Pod has restarted"  # noqa: PT018 - one property
     if shape.has_notebook:
         await create_notebook(history, "east", is_warm=bool(shape.copy_seconds), has_labels=not shape.lacks_labels)

@@ -90,6 +90,7 @@ EVENTS = {
         applies=lambda s: s.deployed and not s.has_probes,
         is_harmless=True,
     ),
+    "edit_derived": _change(3, changes.edit_derived, " ".join(changes.EDITS), applies=lambda s: s.deployed),
     "delete_application": _change(1, changes.delete_application),
     "switch_over": _change(2, changes.switch_over),
     "go_back": _change(3, changes.go_back, "3 10 30 70", f"all all {CLAIM}", applies=_has_one_writer),

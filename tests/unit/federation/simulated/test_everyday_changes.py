@@ -13,12 +13,11 @@ from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import contents_of, contents_patch, copy_of
 from cluster.data.applications.conversion import REPLACED_CLASS, converted_classes
 from cluster.data.applications.selection import list_all
-from cluster.data.kinds import CLAIMS, SCHEDULES
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, Invalid
 from federation.api.resources import CLUSTERS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.applications.command.options import Options
-from federation.applications.description.settings import BASIS
 from federation.applications.upkeep.conversions import RecordConversions
 from federation.errors import WrongInputError
 from federation.membership.fleet import Fleet
@@ -175,7 +174,6 @@ async def test_a_plain_claim_that_an_earlier_release_has_converted_can_name_eith
             await upgrade(app, chart("files", storage_class=name)[1:])
 
         await convert(app, marks=False)
-        await app.api.patch(SCHEDULES, NAMESPACE, {"metadata": {"annotations": {BASIS: None}}}, namespace=NAMESPACE)
         await mark_conversions(app)
         await asyncio.sleep(65)
         assert converted_classes(app.west.member.get(NAMESPACES, NAMESPACE)) == {"local"}

@@ -23,7 +23,7 @@ from federation.host.deletions import find_deletion, restore
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import MOVED
-from tests.federations.simulated.data_protection import BUCKET, lasting_pods, protector
+from tests.federations.simulated.data_protection import BUCKET, change_spec, lasting_pods, protector
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.moved_database import Killed
@@ -84,6 +84,7 @@ async def results(group):
 @protected_scenario(*DATABASE, nodes=2, drills=False)
 async def test_a_front_end_without_claims_follows_its_database_from_a_dead_node_back_and_from_a_lost_site(app, before):
     group, node = await join(app), app.east.node_of()
+    await change_spec(app.history, FRONT, savedObjects=None)
     await app.api.patch(SCHEDULES, FRONT, {"spec": {"savedObjects": None}}, namespace=FRONT)  # as with 0.4.0
     await asyncio.sleep(15)
     status = await group.status()

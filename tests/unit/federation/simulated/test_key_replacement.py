@@ -12,12 +12,13 @@ from cluster.data.repositories.repository import KEY_ID, SECRET_KEY
 from federation.applications.command.keys.choice import bucket_at
 from federation.applications.command.keys.holders import DEFAULT, URL, encoded, key_warnings, read_holders, values_of
 from federation.applications.command.keys.replacement import KeyReplacer
-from federation.applications.description.objects import own_object, secret_name
+from federation.applications.description.objects import own_object
+from federation.applications.description.spec import secret_name
 from federation.errors import FederateError, WrongInputError
 from federation.host.deletions import find_deletion, restore
 from federation.placement.tenancy import allowed_clusters
 from tests.federations.simulated import data_applications as manifests, data_restic
-from tests.federations.simulated.data_protection import BUCKET, protect
+from tests.federations.simulated.data_protection import BUCKET, change_spec, protect
 from tests.federations.simulated.data_scenarios import protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
@@ -62,7 +63,7 @@ async def test_the_old_key_is_needed_until_a_node_that_was_cut_off_has_the_new_u
 async def test_a_long_backup_ends_with_the_old_key_and_a_failover_uses_the_new_one(app, first):
     lines = []
     with mock.patch.object(data_restic, "COPY_SECONDS", 100):
-        await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 30s"}}, namespace=NAMESPACE)
+        await change_spec(app.history, schedule="@every 30s")
         await app.until(lambda _: any(each.locks for each in app.history.bucket.repositories.values()))
     await replace_and_revoke(app, report=lines.append)
     assert any("may have begun with the old key" in line for line in lines)
@@ -115,8 +116,7 @@ async def test_a_tenant_gets_the_federations_key_from_no_repair_and_no_replaceme
     assert (before := await secret()).items() >= own.items()
 
     await asyncio.sleep(5)
-    elsewhere = {"spec": {"repository": {"url": "s3:http://127.0.0.1/elsewhere"}}}
-    await app.tenant.patch(SCHEDULES, NAMESPACE, elsewhere, namespace=NAMESPACE)
+    await change_spec(app.history, bucket={"url": "s3:http://127.0.0.1/elsewhere"})
     with pytest.raises(WrongInputError, match="has another URL"):
         await replacer(app).replace([NAMESPACE], NEW)
 

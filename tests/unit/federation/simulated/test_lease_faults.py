@@ -7,14 +7,13 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, SERVICES
 from cluster.data.leases import fences
-from federation.api.resources import PROPAGATION_POLICIES
 from federation.applications.fencing import answers
 from federation.applications.operations import last_writes
 from federation.errors import FederateError
 from federation.host.retained import choose_all
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, starting_application
-from tests.federations.simulated.data_protection import install, protect, protector
+from tests.federations.simulated.data_protection import change_spec, install, protect, protector
 from tests.federations.simulated.data_scenarios import Application, protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.stack import background
@@ -282,8 +281,7 @@ async def test_a_rollback_that_cannot_revoke_the_lease_waits_until_fencing_is_tu
         await roll_back_leaving_data(app)
     assert app.writers() == []
 
-    without_fencing = {"spec": {"failover": {"data": {"fencing": False}}}}
-    await app.api.patch(PROPAGATION_POLICIES, NAMESPACE, without_fencing, namespace=NAMESPACE)
+    await change_spec(app.history, fencing=False)
     await seconds_until(lambda: app.east.has_database)
 
 

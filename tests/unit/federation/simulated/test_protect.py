@@ -22,7 +22,15 @@ from federation.placement.policies import EVERYTHING
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import MOVED, NAMES, POLICY, starting_application
-from tests.federations.simulated.data_protection import BUCKET, helm_record, install, lasting_pods, protect, protector
+from tests.federations.simulated.data_protection import (
+    BUCKET,
+    change_spec,
+    helm_record,
+    install,
+    lasting_pods,
+    protect,
+    protector,
+)
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
 from tests.federations.simulated.data_workloads import CRON_JOBS, DATABASE_DEFINITION, DATABASES
 from tests.federations.simulated.staged_application import put
@@ -82,8 +90,8 @@ async def test_a_dry_run_and_a_repetition_change_nothing_and_later_objects_are_c
         await protect(history, bucket=None, check="test -e /", seconds=0)
         changed = (await api.get(SCHEDULES, NAMESPACE, namespace=NAMESPACE))["spec"]["drill"]["check"]
         assert changed == schedule["spec"]["drill"]["check"] | {"command": ["sh", "-ec", "test -e /"]}
-        edit = {"spec": {"retention": {"daily": 30}, "drill": {"check": None}}}
-        await api.patch(SCHEDULES, NAMESPACE, edit, namespace=NAMESPACE)
+        await change_spec(history, drill={"check": None})
+        await api.patch(SCHEDULES, NAMESPACE, {"spec": {"retention": {"daily": 30}}}, namespace=NAMESPACE)
         assert (await protect(history, bucket=None))[-1] == PROTECTED
         before = await versions(history)
         assert (await protect(history, bucket=None))[-1] == PROTECTED

@@ -103,7 +103,9 @@ async def test_adopting_after_a_restore_of_the_store_keeps_the_drill_and_takes_l
         await install(history, [manifests.stateful_set(NAME)])
         await protect(history)
         await stack.back_up()
-        edited = await stack.api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@every 7m"}}, namespace=NAMESPACE)
+        edited = await stack.api.patch(
+            SCHEDULES, NAMESPACE, {"spec": {"retention": {"daily": 30}}}, namespace=NAMESPACE
+        )
         await asyncio.sleep(20)
         await stack.restore()
         await asyncio.sleep(20)

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import contextlib
+from functools import partial
 from unittest import mock
 
 import pytest
@@ -17,10 +18,14 @@ from cluster.machinery.objects import Key, annotations_of, key_of
 from cluster.machinery.status_errors import Forbidden
 from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.resources import PLACEMENTS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
+from federation.applications.command import changes
 from federation.applications.command.options import Options
+from federation.applications.command.writing import put
 from federation.applications.state.placing import DataPlacing
 from federation.applications.state.reading import read_data_state
-from federation.host.data import operate
+from federation.host.data import find_schedule, operate
+from federation.host.deletions import find_deletion, restore
+from federation.upgrades.from_0_6.specs import convert_specs, plan_specs
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_groups import FRONT, Group, front_end, front_pods, install_in
 from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE
@@ -119,13 +124,10 @@ async def test_a_workload_whose_event_overtakes_its_application_waits_for_the_po
 async def test_the_command_writes_a_spec_and_a_copy_plans_no_placement(app, before):
     stored = await reaches(app, NAMESPACE, "Protected")
     flags = {"maxLossSeconds": 120, "warmStandby": True, "fencing": True, "drill": {"enabled": False}}
-    assert stored["spec"] == SPEC | flags
-    edit = {"spec": {"namespaces": [NAMESPACE]}}  # a version that the federation applies, with the same meaning
-    await app.api.patch(PROTECTED_APPLICATIONS, NAMESPACE, edit, namespace=NAMESPACE)
-    await reaches(app, NAMESPACE, "Protected")
+    assert stored["spec"] == SPEC | flags | {"savedObjects": ["ConfigMap", "Secret"]}
     for kind in (PROPAGATION_POLICIES, SCHEDULES):
         managers = (await app.api.get(kind, NAMESPACE, namespace=NAMESPACE))["metadata"]["managedFields"]
-        assert "federation-protection" not in str(managers), "the spec asks for what the command has written"
+        assert "federate" not in {each["manager"] for each in managers}
 
     copied = app.history.data["standby"]["time"]
     with mock.patch.object(DataPlacing, "plan_schedule", side_effect=AssertionError) as plan:
@@ -143,6 +145,51 @@ async def test_the_command_writes_a_spec_and_a_copy_plans_no_placement(app, befo
     assert await get_or_none(app.api, SCHEDULES, NAMESPACE, NAMESPACE) is None
 
 
+async def derived_specs(api, namespace=NAMESPACE):
+    return [(await api.get(kind, namespace, namespace=namespace))["spec"] for kind in (PROPAGATION_POLICIES, SCHEDULES)]
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_edits_and_deletions_of_derived_objects_are_reverted_and_an_undo_brings_the_spec_back(app, before):
+    api, spec = app.api, (await reaches(app, NAMESPACE, "Protected"))["spec"]
+    await api.patch(SCHEDULES, NAMESPACE, {"spec": {"retention": {"daily": 365}}}, namespace=NAMESPACE)
+    wanted, pods = await derived_specs(api), lasting_pods(app.history)
+
+    edit = {"spec": {"failover": {"data": {"maxAgeSeconds": 30}}}}
+    await api.patch(PROPAGATION_POLICIES, NAMESPACE, edit, namespace=NAMESPACE)
+    await app.keeps_running(app.east, 5)
+    reverted = (await reaches(app, NAMESPACE, "Protected"))["status"]["lastRevert"]
+    assert f"change spec.maxLossSeconds of ProtectedApplication {NAMESPACE}/{NAMESPACE}" in reverted["message"]
+
+    for kind in (PROPAGATION_POLICIES, SCHEDULES):
+        await app.history.stack.stop_manager()
+        await api.delete(kind, NAMESPACE, namespace=NAMESPACE)
+        await app.history.stack.start_manager()
+        await app.keeps_running(app.east, 30)
+        await reaches(app, NAMESPACE, "Protected")
+    assert (await derived_specs(api), lasting_pods(app.history)) == (wanted, pods)
+
+    for kind in (PROTECTED_APPLICATIONS, NAMESPACES):
+        await api.delete(kind, NAMESPACE, namespace=NAMESPACE * kind.namespaced)
+        await asyncio.sleep(30)
+        assert not any("spec" in each for each in await list_all(api, PROTECTED_APPLICATIONS))
+        await restore(api, await find_deletion(api, NAMESPACE), print)
+        assert ((await reaches(app, NAMESPACE, "Protected"))["spec"], await derived_specs(api)) == (spec, wanted)
+    assert app.has_all_writes(app.east)
+
+
+@protected_scenario(*DATABASE, drills=False)
+async def test_a_namespace_that_was_created_again_does_not_join_the_group_by_itself(app, before):
+    await join(app, front_end())
+    await app.api.delete(NAMESPACES, FRONT)
+    await asyncio.sleep(30)
+    await apply(app.api, NAMESPACES, "", FRONT)
+    await app.history.restart()
+
+    assert "was created again" in (await reaches(app, NAMESPACE, "SpecNotApplied"))["status"]["specError"]
+    assert await list_all(app.api, PROPAGATION_POLICIES, FRONT) == []
+
+
 @protected_scenario(*DATABASE, drills=False)
 async def test_a_group_is_one_object_whose_deletion_loses_no_fact(app, before):
     async def facts(namespace):
@@ -154,6 +201,11 @@ async def test_a_group_is_one_object_whose_deletion_loses_no_fact(app, before):
     assert (
         stored["spec"]["namespaces"] == [part["namespace"] for part in stored["status"]["parts"]] == [NAMESPACE, FRONT]
     )
+    assert [await find_schedule(app.api, name, None) for name in (NAMESPACE, FRONT, "other")] == [
+        (NAMESPACE, NAMESPACE),
+        (FRONT, FRONT),
+        ("default", "other"),
+    ]
     await app.east.change(power=False)
     await group.runs_in(app.west)
     known, pods = await facts(FRONT), front_pods(app.west)
@@ -224,14 +276,60 @@ async def test_an_uninstalled_part_does_not_hold_the_failover_of_the_others(app,
 
 @pytest.fixture
 def is_upgraded(tmp_path):
-    """Until this event is set, each controller manager that starts is that of 0.5.0."""
-    start, event = Stack.start_manager, asyncio.Event()
+    """Until this event is set, each controller manager that starts is that of 0.5.0, and the command writes no spec."""
+    start, execute, event = Stack.start_manager, changes.execute, asyncio.Event()
+
+    async def write_objects(federation, plan, *more):
+        async def write(kind, obj, *_):
+            await put(federation.client, kind, obj, "spec")
+            await asyncio.sleep(1)
+
+        with mock.patch.multiple(
+            changes,
+            declare=partial(write, PROPAGATION_POLICIES, plan.policy),
+            wait_for_policy=mock.AsyncMock(),
+            wait_until_applied=partial(write, SCHEDULES, plan.schedule),
+        ):
+            await execute(federation, plan, *more)
 
     async def start_manager(stack, *flags):
         await (start if event.is_set() else manager.start_released_manager)(stack, *flags)
 
-    with manager.importable(tmp_path, "bcb19b5a"), mock.patch.object(Stack, "start_manager", start_manager):
+    with (
+        manager.importable(tmp_path, "bcb19b5a"),
+        mock.patch.object(Stack, "start_manager", start_manager),
+        mock.patch.object(changes, "execute", write_objects),
+    ):
         yield event
+
+
+def test_the_upgrade_keeps_the_edits_of_objects_without_a_spec(tmp_path, is_upgraded):
+    @protected_scenario(*DATABASE, drills=False)
+    async def upgrade(app, _):
+        api, limit = app.api, {"spec": {"failover": {"data": {"maxAgeSeconds": 3600}}}}
+        await api.patch(PROPAGATION_POLICIES, NAMESPACE, limit, namespace=NAMESPACE)
+        await api.patch(SCHEDULES, NAMESPACE, {"spec": {"schedule": "@hourly"}}, namespace=NAMESPACE)
+        edited = await derived_specs(api)
+        is_upgraded.set()
+        await app.history.restart()
+
+        spec = (await reaches(app, NAMESPACE, "Protected"))["spec"]
+        assert (spec["maxLossSeconds"], spec["lossObjectiveSeconds"], spec["schedule"]) == (3600, 60, "@hourly")
+        assert (await derived_specs(api), await plan_specs(api)) == (edited, [])
+
+        await app.history.stack.stop_manager()  # as if 0.6.0 had led, with an edit that no spec can have
+        unknown = {"status": {"namespaceUIDs": None}}
+        await api.patch(PROTECTED_APPLICATIONS, NAMESPACE, unknown, namespace=NAMESPACE, subresource="status")
+        fixed = {"spec": {"failover": {"tolerationSeconds": 300, "data": {"timers": "Fixed"}}}}
+        await api.patch(PROPAGATION_POLICIES, NAMESPACE, fixed, namespace=NAMESPACE)
+        edited, [planned] = await derived_specs(api), await plan_specs(api)
+        assert "failover.data.timers, failover.tolerationSeconds" in planned.text
+        await convert_specs(api)
+        await app.history.stack.start_manager()
+        await asyncio.sleep(10)
+        assert ("spec" in await reaches(app, NAMESPACE, "Protected"), await derived_specs(api)) == (False, edited)
+
+    upgrade(tmp_path)
 
 
 def test_a_handwritten_policy_of_release_0_5_0_keeps_its_pods_and_copy_and_then_survives_its_site(

@@ -14,7 +14,7 @@ from federation.applications.command.keys.choice import bucket_at
 from federation.errors import FederateError, WrongInputError
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_history import CREDENTIALS
-from tests.federations.simulated.data_protection import install, protect, protector
+from tests.federations.simulated.data_protection import change_spec, install, protect, protector
 from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import CLAIM, NAME, NAMESPACE
 from tests.federations.simulated.generator.shapes import OUTSIDE_ENDPOINTS
@@ -59,8 +59,7 @@ async def test_copies_meet_the_lowest_limit_and_beyond_it_only_a_person_fails_ov
     assert (status["holds"][0]["reason"], app.writers()) == ("BackupTooOld", [])
 
     assert status["holds"][0]["command"] == f"federate data restore {NAMESPACE} -n {NAMESPACE} --waive loss-limit"
-    raised = {"spec": {"failover": {"data": {"maxAgeSeconds": 3600}}}}
-    await app.api.patch(PROPAGATION_POLICIES, NAMESPACE, raised, namespace=NAMESPACE)
+    await change_spec(app.history, maxLossSeconds=3600)
     assert (await app.runs_in(app.east, status))["lastRestore"]["copyTime"]
 
 
@@ -167,9 +166,9 @@ async def test_the_members_own_schedule_is_suspended_for_as_long_as_the_namespac
 
 @protected_scenario(DATABASE, warm=False, drills=False)
 async def test_a_backup_of_changing_files_protects_nothing_unless_that_is_chosen_and_is_still_used(app, first):
-    history, often = app.history, {"spec": {"schedule": "@every 20s"}}
+    history = app.history
     history.bucket.changing_claims.add(CLAIM)
-    await app.api.patch(SCHEDULES, NAMESPACE, often, namespace=NAMESPACE)
+    await change_spec(history, schedule="@every 20s")
     assert (await app.held_by("BackupInconsistent"))["command"] == f"federate protect {NAMESPACE} --convert"
     assert (await app.status())["state"] == "AtRisk"
     assert "BackupFailed" in {problem.reason for problem in await observed_problems(app.api)}
@@ -178,7 +177,7 @@ async def test_a_backup_of_changing_files_protects_nothing_unless_that_is_chosen
 
     assert (await protect(history, bucket=None, consistency="Live"))[-1] == f"Namespace {NAMESPACE} is Protected."
 
-    await app.api.patch(SCHEDULES, NAMESPACE, {"spec": {"consistency": None}}, namespace=NAMESPACE)
+    await change_spec(history, consistency=None)
     await app.held_by("BackupInconsistent")
     newest = (await app.status())["backupTime"]
     await app.east.change(power=False)

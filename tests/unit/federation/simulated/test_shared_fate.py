@@ -7,7 +7,6 @@ import pytest
 from cluster.api.ingress_classes import IS_DEFAULT
 from cluster.api.resources import NODES, SERVICES, named
 from cluster.clock import utc_now
-from cluster.data.kinds import SCHEDULES
 from cluster.problems import exit_code
 from federation.api.resources import PROTECTED_APPLICATIONS
 from federation.applications.members import addresses
@@ -15,6 +14,7 @@ from federation.errors import WrongInputError
 from federation.host.acknowledge import acknowledge
 from tests.federations.simulated.data_applications import ingress, stateful_set
 from tests.federations.simulated.data_network import ZONE
+from tests.federations.simulated.data_protection import change_spec
 from tests.federations.simulated.data_routes import INGRESSES
 from tests.federations.simulated.data_scenarios import observed_problems, protected_scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
@@ -72,8 +72,7 @@ async def test_a_bucket_that_the_site_serves_protects_nothing(app, first):
     service = {"metadata": {"name": "s3"}, "spec": {"ports": [{"port": 9000}], "externalIPs": ["192.0.2.80"]}}
     await app.history.commands.members["east"].create(SERVICES, service, namespace="default")
     for address, is_certain in ((EAST, True), ("192.0.2.80", True), (BESIDE_EAST, False)):
-        patch = {"spec": {"repository": {"url": f"s3:http://{address}:9000/backups/{NAMESPACE}"}}}
-        await app.api.patch(SCHEDULES, NAMESPACE, patch, namespace=NAMESPACE)
+        await change_spec(app.history, bucket={"url": f"s3:http://{address}:9000/backups/{NAMESPACE}"})
         await app.until(lambda now, at=address: any(f"bucket at {at} " in each["message"] for each in now["holds"]))
         assert (not (await app.held_by("BucketInSite"))["command"]) == is_certain
 
