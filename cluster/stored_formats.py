@@ -185,7 +185,6 @@ LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup", (_fields_added,))
 STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 6)
-"""These two are written as format 1 whenever Hanse 0.3.0, which other members may run, reads them correctly."""
 MOVE = Format("the record of a move", (_fields_added,))
 VOLUME_MOVE = Format("the record of a move of volumes")
 REPLICATED_VOLUME = Format("the record of a replicated volume")

@@ -9,6 +9,7 @@ and the restart of the federation are modeled. The command blocks, so the event 
 
 import asyncio
 import contextlib
+import copy
 import os
 import random
 import tempfile
@@ -57,7 +58,8 @@ class Fleet:
         self._runner, self._stack, self._home, self._chance = runner, stack, home, chance
         self.own_version = SUPPORTED[0]
         self.versions = dict.fromkeys(stack.members, SUPPORTED[0])
-        self.releases = {name: chance.choice(RELEASES) for name in stack.members}
+        drawn = copy.copy(chance).sample(RELEASES, len(stack.members))  # a copy leaves the seed its faults
+        self.releases = dict(zip(stack.members, drawn, strict=True))
         runner.run(self._install_releases())
         self.story: list[str] = []
         self._wrong: set[str] = set()
@@ -167,8 +169,8 @@ class Fleet:
             self.require(targets, "no member serves")
             self.require(max(self.versions.values()) <= self.own_version, "a member is newer than the federation")
             for member in self._stack.members.values():
-                copy = member.get(DEPLOYMENTS, "web", "default")
-                self.require(copy and copy["spec"]["replicas"] == SHARE, "replicas have moved")
+                web = member.get(DEPLOYMENTS, "web", "default")
+                self.require(web and web["spec"]["replicas"] == SHARE, "replicas have moved")
             await asyncio.sleep(1)
 
     def upgrade_federation(self, _home: Home, options: upgrades.UpgradeOptions, _report: object) -> upgrades.Upgraded:
