@@ -8,6 +8,7 @@ applies only when the object changes. Until then the policy recorded in the Plac
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
+from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
 from federation.caches.policy_index import PolicyIndex
@@ -34,8 +35,9 @@ class EffectivePolicies:
         index: PolicyIndex,
         templates: Templates,
         members: Callable[[], Mapping[str, Member]],
+        record: Callable[[Ref], Record | None],
     ) -> None:
-        self._index, self._templates, self._members = index, templates, members
+        self._index, self._templates, self._members, self._record = index, templates, members, record
         self._changed: set[Ref] = set()
         """Templates that changed since they were last placed."""
 
@@ -54,8 +56,15 @@ class EffectivePolicies:
             # A tenant's workloads may tolerate any taint, and must not run without their quota.
             policy = replace(policy, tolerations=({"operator": "Exists"},))
         own = self.confined(ref, template, policy, before)
-        policy = own or policy_with_standbys(template, policy, self._members().values())
+        policy = own or policy_with_standbys(
+            template, policy, self._members().values(), self._data_cluster(ref, policy)
+        )
         return restricted(policy, namespace, self._members(), holders)
+
+    def _data_cluster(self, ref: Ref, policy: PropagationPolicy) -> str:
+        name = policy.failover.backup_schedule
+        record = self._record(Ref(SCHEDULES.group, SCHEDULES.kind, ref.namespace, name)) if name else None
+        return record.data.cluster if record and record.data else ""
 
     def confined(
         self, ref: Ref, template: Object, policy: PropagationPolicy, before: Record | None

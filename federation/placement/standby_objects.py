@@ -18,12 +18,20 @@ _PREPARED = frozenset({
 """These kinds start nothing, and must be in place before the Pods are. They follow data only if named by kind."""
 
 
-def policy_with_standbys(template: Object, policy: PropagationPolicy, members: Iterable[Member]) -> PropagationPolicy:
-    """Return the policy, extended to the standbys if they need the object before a failover."""
+def policy_with_standbys(
+    template: Object, policy: PropagationPolicy, members: Iterable[Member], home: str = ""
+) -> PropagationPolicy:
+    """
+    Return the policy, extended to the standbys if they need the object before a failover.
+
+    The cluster with the data is `home`. It keeps the object even if the policy drops it, because the Pods stay there.
+    """
     if is_managed_secret(template):
-        return _with_standbys(policy, members)
+        return _with_standbys(policy, members, home)
     if _is_prepared(template, policy):
-        return _with_standbys(replace(policy, failover=Failover(), tolerations=({"operator": "Exists"},)), members)
+        return _with_standbys(
+            replace(policy, failover=Failover(), tolerations=({"operator": "Exists"},)), members, home
+        )
     return policy
 
 
@@ -40,8 +48,10 @@ def _is_prepared(template: Object, policy: PropagationPolicy) -> bool:
     return all(selector.is_any_kind or selector.specificity(template) is None for selector in policy.selectors)
 
 
-def _with_standbys(policy: PropagationPolicy, members: Iterable[Member]) -> PropagationPolicy:
+def _with_standbys(policy: PropagationPolicy, members: Iterable[Member], home: str) -> PropagationPolicy:
     """Return the policy with all its groups combined, so that standbys have the object before a failover."""
     names = frozenset(member.name for member in members if any(group.matches(member) for group in policy.affinities))
-    groups = (Affinity(names=names),) if names and len(policy.affinities) > 1 else policy.affinities
+    dropped = {home} - {"", *names}
+    is_combined = dropped or (names and len(policy.affinities) > 1)
+    groups = (Affinity(names=names | dropped),) if is_combined else policy.affinities
     return replace(policy, affinities=groups, spread=())

@@ -98,6 +98,9 @@ HISTORIES = {
     "a member is lost while it rejects the federation's token": History(
         ["lockout 100", "wait 30", "lose_site"], Shape(copy_seconds=10, fencing=True)
     ),
+    "a policy that drops the cluster with the data leaves its ConfigMaps there": History(
+        ["edit_derived clusters", "lose_site"], Shape(deployed="in a member", accepted_loss=180, copy_seconds=5)
+    ),
     "larger volumes": History(["expand", "wait 20", "lose_site"], Shape(copy_seconds=10, fencing=True, replicas=2)),
     "a larger shared claim": History(
         ["expand", "wait 20", "lose_site"], Shape(web="anywhere", files="1Gi", shares_files=True)

@@ -114,7 +114,7 @@ class PlacementController:
         self.dependencies, self.reservations = Dependencies(), Reservations()
         self.fleet = Fleet(sources.clusters, isolated, now)
         self.index = PolicyIndex(sources.policies)
-        self.policies = EffectivePolicies(self.index, sources.templates, lambda: self.fleet.members)
+        self.policies = EffectivePolicies(self.index, sources.templates, lambda: self.fleet.members, self.store.record)
         self.unready_pods = UnreadyPods(self.fleet, now)
         self.related = RelatedObjects(sources.templates, sources.rules)
         self.colocation = Colocation(sources.templates, self.store)
