@@ -6,6 +6,7 @@ is left without one, like a handwritten policy.
 """
 
 import contextlib
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -16,7 +17,7 @@ from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object, key_of, name_of
-from cluster.machinery.status_errors import NotFound
+from cluster.machinery.status_errors import Invalid, NotFound
 from cluster.version import version_numbers
 from federation.api.records.application import has_new_spec
 from federation.api.resources import CLUSTERS, PROPAGATION_POLICIES, PROTECTED_APPLICATIONS
@@ -31,8 +32,11 @@ from federation.applications.description.spec import (
     secret_name,
 )
 from federation.membership.fleet import Fleet
+from federation.placement.tenancy.author_rights import rights_of
 from federation.upgrades.change import Change
 from federation.upgrades.store_version import read_version
+
+log = logging.getLogger(__name__)
 
 _Pair = tuple[Object, Object]
 """The policy and the schedule of a namespace."""
@@ -55,8 +59,19 @@ async def check(fleet: Fleet) -> list[Change]:
 
 async def convert_specs(federation: ApiClient) -> None:
     for name, protections, _ in await plan_specs(federation):
-        with contextlib.suppress(NotFound):
-            await (write_spec(federation, name, protections) if protections else clear_spec(federation, name))
+        if not (protections and await _is_written(federation, name, protections)):
+            with contextlib.suppress(NotFound):
+                await clear_spec(federation, name)
+
+
+async def _is_written(federation: ApiClient, name: str, protections: Mapping[str, Protection]) -> bool:
+    """Write a spec, and return whether it is accepted. A rejected one must not keep the controllers from starting."""
+    try:
+        await write_spec(federation, name, protections)
+    except Invalid as error:
+        log.warning("ProtectedApplication %s/%s is left without a spec: %s", name, name, error)
+        return False
+    return True
 
 
 async def plan_specs(federation: ApiClient) -> list[NewSpec]:
@@ -101,6 +116,8 @@ def _new_specs(
             protections = {name: replace(each, cluster="", standbys=()) for name, each in protections.items()}
         if len(protections) < len(group) or described.intersection(group):
             why = "the namespaces of its group do not agree"
+        elif not all(rights_of(pairs[name][0]).administrator for name in group):
+            why = "a tenant has written its policy, which must not get an administrator's rights"
         else:
             why = _difference(application_object(own, protections), pairs, clusters)
         if not why:

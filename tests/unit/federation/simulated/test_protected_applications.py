@@ -32,6 +32,7 @@ from tests.federations.simulated.data_history import CREDENTIALS, SCHEDULE
 from tests.federations.simulated.data_protection import BUCKET, lasting_pods, protector
 from tests.federations.simulated.data_scenarios import protected_scenario, scenario
 from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.objects import Objects
 from tests.federations.simulated.stack import Stack, background
 from tests.released import manager
 from tests.waiting import until
@@ -156,10 +157,12 @@ async def test_edits_and_deletions_of_derived_objects_are_reverted_and_an_undo_b
     wanted, pods = await derived_specs(api), lasting_pods(app.history)
 
     edit = {"spec": {"failover": {"data": {"maxAgeSeconds": 30}}}}
-    await api.patch(PROPAGATION_POLICIES, NAMESPACE, edit, namespace=NAMESPACE)
+    path, merge = PROPAGATION_POLICIES.path(NAMESPACE, NAMESPACE), {"Content-Type": "application/merge-patch+json"}
+    warning = (await Objects(api).send("PATCH", path, edit, merge)).warnings
     await app.keeps_running(app.east, 5)
     reverted = (await reaches(app, NAMESPACE, "Protected"))["status"]["lastRevert"]
-    assert f"change spec.maxLossSeconds of ProtectedApplication {NAMESPACE}/{NAMESPACE}" in reverted["message"]
+    advice = f"change spec.maxLossSeconds of ProtectedApplication {NAMESPACE}/{NAMESPACE}"
+    assert (advice in warning, advice in reverted["message"]) == (True, True)
 
     for kind in (PROPAGATION_POLICIES, SCHEDULES):
         await app.history.stack.stop_manager()
