@@ -104,6 +104,7 @@ def test_federation_of_the_released_version_is_upgraded_without_touching_a_pod(t
         before, objects = running(), stored(old.api)
 
         new = Operator(old.home)
+        assert "Run `federate upgrade" in new.run("status", code=2)
         assert new.json("upgrade")["restarted"] == ["apiserver", "controller-manager", "dns-server"]
         assert "Nothing to do" in new.run("upgrade")
 
