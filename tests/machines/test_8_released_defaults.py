@@ -45,10 +45,6 @@ def containers(cluster):
 @pytest.mark.parametrize(("commit", "version"), [("76bce883", "0.4.0"), ("bd17b73f", "0.6.0")], ids=["0.4.0", "0.6.0"])
 def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commit, version, operator, tmp_path):
     with created_by(commit, operator, tmp_path, "--nodes=2", "--ingress", shares_cache=True) as cluster:
-        cluster.kubectl("create", "namespace", "logs")
-        cluster.kubectl("create", "-f", "-", stdin=AGENT)
-        cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
-        running, earlier = containers(cluster), settings_of(cluster)
         if is_too_old(version):
             cluster.require_refused(version, "cluster", OLD, "--dry-run")
             cluster.must("upgrade", OLD, f"--pause-after={OLD}-1")
@@ -58,6 +54,11 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
             changes = last_event(cluster.must("cluster", OLD, "--dry-run", "--json"))["changes"]
             # The definitions of Hanse's own kinds come with `provision`, and restart nothing.
             assert [each for each in changes if not re.search("none differs|/addons/hanse/", each["what"])] == []
+
+        cluster.kubectl("create", "namespace", "logs")
+        cluster.kubectl("create", "-f", "-", stdin=AGENT)
+        cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
+        running, earlier = containers(cluster), settings_of(cluster)
 
         cluster.kubectl("create", "ingress", "web", "--rule=web.test/*=web:80", f"--annotation={MIDDLEWARE}")
         stopped = cluster.provision("upgrade", OLD, timeout=900)
