@@ -1,6 +1,5 @@
 """Keeps the federation's workloads that need more than the Pod Security level `baseline` able to run in any member."""
 
-import contextlib
 from functools import partial
 from http import HTTPStatus
 
@@ -12,11 +11,12 @@ from cluster.data.applications.selection import list_all
 from cluster.data.applications.workloads import pod_of
 from cluster.data.kinds import SCHEDULES, WORKLOADS
 from cluster.machinery.objects import Object, key_of, name_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import GROUP
 from federation.membership.fleet import Fleet
 from federation.placement.not_propagated import is_propagated
 from federation.upgrades.change import Change
+from federation.upgrades.reading import list_kinds
 
 
 async def privileged_namespaces(members: Fleet) -> list[Change]:
@@ -44,10 +44,7 @@ async def privileged_namespaces(members: Fleet) -> list[Change]:
 
 async def _protected_pods(federation: ApiClient) -> list[Object]:
     """Return the Pods of the applications with data, because those of an operator have no template."""
-    schedules: list[Object] = []
-    with contextlib.suppress(NotFound):
-        schedules = await list_all(federation, SCHEDULES)
-    namespaces = sorted({key_of(each).namespace for each in schedules})
+    namespaces = sorted({key_of(each).namespace for each in await list_kinds(federation, [SCHEDULES])})
     return [pod for namespace in namespaces for pod in await list_all(federation, PODS, namespace)]
 
 

@@ -34,6 +34,7 @@ from federation.applications.description.spec import (
 from federation.membership.fleet import Fleet
 from federation.placement.tenancy.author_rights import rights_of
 from federation.upgrades.change import Change
+from federation.upgrades.reading import list_kinds
 from federation.upgrades.store_version import read_version
 
 log = logging.getLogger(__name__)
@@ -76,9 +77,7 @@ async def _is_written(federation: ApiClient, name: str, protections: Mapping[str
 
 async def plan_specs(federation: ApiClient) -> list[NewSpec]:
     """Return the specs that have to change. Raises ApiError."""
-    applications: list[Object] = []
-    with contextlib.suppress(NotFound):  # the plan reads the federation before its upgrade
-        applications = [each for each in await list_all(federation, PROTECTED_APPLICATIONS) if each.get("spec")]
+    applications = [each for each in await list_kinds(federation, [PROTECTED_APPLICATIONS]) if each.get("spec")]
     policies, schedules = [await _own_objects(federation, kind) for kind in (PROPAGATION_POLICIES, SCHEDULES)]
     names = {
         name_of(each) for each in await list_all(federation, NAMESPACES) if "deletionTimestamp" not in each["metadata"]
@@ -92,7 +91,7 @@ async def plan_specs(federation: ApiClient) -> list[NewSpec]:
 
 
 async def _own_objects(federation: ApiClient, kind: Resource) -> dict[str, Object]:
-    listed = filter(objects.is_own, await list_all(federation, kind))
+    listed = filter(objects.is_own, await list_kinds(federation, [kind]))
     return {name_of(each): each for each in listed if key_of(each) == Key(name_of(each), name_of(each))}
 
 
