@@ -63,5 +63,5 @@ class Handover:
 
 
 def _handed_over(operation: Operation) -> Status:
-    record = decode_record(operation.status.move, operation.title)
+    record = decode_record(operation.status.move or {}, operation.title)
     return replace(operation.status, move=replace(record, has_handed_over=True).encode())
