@@ -60,7 +60,8 @@ report_start_progress()
 runpy.run_module({module!r}, run_name="__main__", alter_sys=True)
 """
 
-_EXCLUDED = shutil.ignore_patterns("__pycache__", "*.pyc", "decisions", "*.proto", ".gitkeep")
+_EXCLUDED = shutil.ignore_patterns("__pycache__", "*.pyc", "[0-9][0-9][0-9][0-9]-*.md", "*.proto", ".gitkeep")
+"""The numbered pages are the decision records. A package can have the same name as their folder."""
 
 
 def own_packages() -> list[Path]:

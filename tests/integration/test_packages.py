@@ -68,7 +68,7 @@ def test_wheel_and_sdist_contain_all_source_and_generated_files(source: pathlib.
     with tarfile.open(sdist) as archive:
         carried = {member.name.partition("/")[2] for member in archive if member.isfile()}
 
-    assert {name for name in committed if "/decisions/" not in name} <= packed.keys()
+    assert {name for name in committed if not ("/decisions/" in name and name.endswith(".md"))} <= packed.keys()
     assert committed <= carried
     generated = {str(path.relative_to(ROOT)) for path in ROOT.glob("cluster/**/generated/*.*")}
     assert generated

@@ -121,7 +121,7 @@ def test_files_that_are_installed_with_hanse_count_as_code():
     wheel = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]["targets"]["wheel"]
     names = [str(path.relative_to(ROOT)) for package in wheel["packages"] for path in (ROOT / package).rglob("*")]
 
-    assert wheel["exclude"] == ["**/decisions"]
+    assert wheel["exclude"] == ["**/decisions/*.md"]
     assert "playbooks/runbooks/upgrade.md" in names
     assert [name for name in names if is_page(name) and "/decisions/" not in name] == []
 
