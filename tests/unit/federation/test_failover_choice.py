@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from cluster.data.backups.history.continuity import Break, describe_breaks
+from cluster.data.backups.history.continuity import Break
 from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_time, parse_time
@@ -346,17 +346,12 @@ def test_unrelated_last_backup_is_no_consent_to_set_an_intact_claim_back(first, 
     assert decider(COLD, op=operation(Type.RESTORE)).after_unrelated(unrelated).event == event
 
 
-def test_a_member_reports_its_broken_claims_in_a_field_and_an_earlier_one_in_a_message():
-    def event(backup, message):
-        status = {"conditions": [{"type": "Continuous", "status": "False", "message": message}]}
-        return (
-            decider(replace(COLD, backup=None), op=operation(Type.RESTORE), status=status).after_unrelated(backup).event
-        )
-
-    names_both = describe_breaks(dict.fromkeys(CLAIMS, Break.EMPTIED))
-    assert event(replace(BACKUP, broken=tuple(CLAIMS)), "in other words") == Event.DONE
-    assert event(replace(BACKUP, broken=("data-db-1",)), names_both) == Event.FAILED
-    assert (event(BACKUP, names_both), event(BACKUP, "")) == (Event.DONE, Event.FAILED)
+@pytest.mark.parametrize(
+    ("broken", "event"), [(tuple(CLAIMS), Event.DONE), (("data-db-1",), Event.FAILED), ((), Event.FAILED)]
+)
+def test_a_member_reports_its_broken_claims_in_a_field(broken, event):
+    deciding = decider(replace(COLD, backup=None), op=operation(Type.RESTORE))
+    assert deciding.after_unrelated(replace(BACKUP, broken=broken)).event == event
 
 
 def test_a_copy_is_usable_again_when_its_cluster_returns_whatever_the_stored_obstacle_says():
