@@ -59,6 +59,7 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         cluster.kubectl("create", "-f", "-", stdin=AGENT)
         cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
         running, earlier = containers(cluster), settings_of(cluster)
+        snapshot = last_event(cluster.must("etcd", "snapshot", OLD, "--json"))["snapshot"]
 
         cluster.kubectl("create", "ingress", "web", "--rule=web.test/*=web:80", f"--annotation={MIDDLEWARE}")
         stopped = cluster.provision("upgrade", OLD, timeout=900)
@@ -92,6 +93,9 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         running = containers(cluster)
         if is_too_old(version):
             assert f"is of Hanse {version}" in cluster.provision("upgrade", OLD, "--back").err
+            assert "namespace logs allows privileged Pods again" in cluster.must("etcd", "restore", OLD, snapshot)
+            assert cluster.get("namespace", "logs")["metadata"]["labels"][LEVEL] == "privileged"
+            assert "violates PodSecurity" in cluster.try_kubectl(*PRIVILEGED).err
         else:
             cluster.must("upgrade", OLD, "--back")
             assert (settings_of(cluster), containers(cluster)) == (earlier, running)

@@ -27,7 +27,7 @@ from provisioner.actions.admin_client import admin_client
 from provisioner.actions.denied_ingresses import Denied, read_denied_ingresses
 from provisioner.actions.describe import current_inventory, describe_record, with_waiting_members
 from provisioner.actions.upgrade.closures import Closure, closed_ingresses, closed_load_balancers
-from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions, privileged_namespaces
+from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions
 from provisioner.actions.upgrade.usage import read_usage
 from provisioner.bundle.build import builds_of_release
 from provisioner.bundle.model import Bundle
@@ -40,6 +40,7 @@ from provisioner.phases.issue_certificates import remove_unused_certificates
 from provisioner.releases import read_release_state
 from provisioner.run import Run
 from provisioner.state import ClusterRecord
+from provisioner.upgrades.from_0_6 import mark_labelled, privileged_namespaces
 
 TIMEOUT = 120.0  # seconds
 _OF_FEDERATIONS = (kept.PROFILE, kept.RENEWAL, "etcd.wait_for_all_members")
@@ -100,6 +101,8 @@ class DefaultsChange:
     async def _store(self) -> None:
         try:
             await apply_addons(self.client, self.run.spec)
+            if not self.run.spec.federation:
+                await mark_labelled(self.client, is_labelled=self.record.kept.is_upgraded)
         except ApiError as error:
             raise ProvisionError("cannot apply the built-in objects", why=str(error), next_step="Run again.") from error
         self.run.home.write_record(replace(self._stored(), kept=self.record.kept, edits=self.record.edits))
@@ -155,7 +158,8 @@ async def plan_defaults(run: Run, client: ApiClient, bundle: Bundle, *, back: bo
         for name, reason, remedy in closures
     )
     changes = (*change.changes, *listed, *closed, *_remaining_differences(run))
-    return replace(change, changes=changes, namespaces=privileged_namespaces(run.spec, spec, usage), closures=closures)
+    namespaces = privileged_namespaces(run.spec, spec, usage.objects)
+    return replace(change, changes=changes, namespaces=namespaces, closures=closures)
 
 
 def _change(run: Run, client: ApiClient, before: ClusterRecord, after: ClusterRecord) -> DefaultsChange:

@@ -8,15 +8,11 @@ from typing import Any, NamedTuple
 
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import reservation_key, reserved_for
-from cluster.api.pod_security import level_of
-from cluster.api.validation.pods.security_standards import violations
-from cluster.data.applications.workloads import pod_of
-from cluster.data.kinds import SESSION
-from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, key_of, name_of
 from inventory import kept
 from inventory.hardening.policy import POD_PIDS_LIMIT, policy_of
 from inventory.model import ClusterSpec
-from inventory.settings.control_plane import feature_gates_of, pod_security_of
+from inventory.settings.control_plane import feature_gates_of
 
 _IMPERSONATION, _AUDIENCES = "ConstrainedImpersonation", "ServiceAccountNodeAudienceRestriction"
 
@@ -43,40 +39,6 @@ class Usage:
 
     def of_kind(self, *kinds: str) -> list[Object]:
         return [obj for obj in self.objects if obj["kind"] in kinds]
-
-
-def privileged_namespaces(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> dict[str, str]:
-    """
-    Return the namespaces that need the level `privileged`, each with a reason.
-
-    Templates count even without a Pod, because a CronJob or a workload at zero replicas must be able to start again.
-    """
-    old, new = pod_security_of(before), pod_security_of(after)
-    if new is None or new.enforce == (old.enforce if old else "privileged"):
-        return {}
-    open_to_all = {"kube-system", *new.exempt_namespaces}
-    unlabelled = {name_of(obj) for obj in usage.of_kind("Namespace") if not level_of(obj)} - open_to_all
-    reasons: dict[str, str] = {}
-    for obj in sorted(filter(_may_start_pods, usage.objects), key=lambda obj: (_is_owned(obj), key_of(obj))):
-        pod, namespace = pod_of(obj) or {}, key_of(obj).namespace
-        if namespace in unlabelled and (found := violations(new.enforce, pod.get("metadata") or {}, pod["spec"])):
-            uses = ", ".join(violation.reason for violation in found)
-            reasons.setdefault(namespace, f"{obj['kind']} {name_of(obj)} needs more than {new.enforce} ({uses})")
-    return dict(sorted(reasons.items()))
-
-
-def _is_owned(obj: Object) -> bool:
-    return bool(obj["metadata"].get("ownerReferences"))
-
-
-def _may_start_pods(obj: Object) -> bool:
-    """Leave out the history of a Deployment, finished Pods, mirror Pods, and the Pods of a running backup."""
-    if pod_of(obj) is None or SESSION in labels_of(obj):
-        return False
-    if obj["kind"] == "Pod":
-        is_mirror = any(owner["kind"] == "Node" for owner in obj["metadata"].get("ownerReferences") or ())
-        return not is_mirror and (obj.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
-    return not (obj["kind"] == "ReplicaSet" and _is_owned(obj) and not obj["spec"].get("replicas"))
 
 
 def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> Iterator[KeptSetting]:

@@ -16,11 +16,11 @@ from provisioner.execution.fan_out import for_each
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.operator_files import unapplied_addon_directories
 from provisioner.run import Run
+from provisioner.upgrades import from_0_6
 
 _KINDS = (
-    *("namespaces", "nodes", "services", "pods", "replicationcontrollers", "jobs.batch", "cronjobs.batch"),
-    *("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps"),
-    *("ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"),
+    *from_0_6.KINDS,
+    *("nodes", "services", "ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"),
     *("roles.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io"),
 )
 _POD_THREADS = """

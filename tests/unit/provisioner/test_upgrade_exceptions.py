@@ -10,8 +10,9 @@ from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
 from inventory.load import load_cluster
 from provisioner.actions.upgrade.closures import closed_load_balancers
-from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions, privileged_namespaces
+from provisioner.actions.upgrade.exceptions import Usage, needed_exceptions
 from provisioner.actions.upgrade.usage import outside_clients, translated_nodes
+from provisioner.upgrades.from_0_6 import privileged_namespaces
 from tests.earlier_defaults import FIRST, OF_0_6
 
 HOSTS = "hosts: [{name: a, address: 192.0.2.1}, {name: b, address: 192.0.2.2}]\n"
@@ -33,7 +34,7 @@ def specs(text, earlier):
 
 def labelled(workload, text="", earlier=OF_0_6, labels=None):
     namespace = obj("Namespace", name=workload["metadata"]["namespace"], metadata={"labels": labels or {}})
-    return privileged_namespaces(*specs(text, earlier), Usage(objects=[namespace, workload]))
+    return privileged_namespaces(*specs(text, earlier), [namespace, workload])
 
 
 def exceptions(*objects, text="", earlier=FIRST, **usage):
