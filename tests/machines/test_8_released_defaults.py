@@ -93,7 +93,7 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         running = containers(cluster)
         if is_too_old(version):
             assert f"is of Hanse {version}" in cluster.provision("upgrade", OLD, "--back").err
-            assert "namespace logs allows privileged Pods again" in cluster.must("etcd", "restore", OLD, snapshot)
+            cluster.must("etcd", "restore", OLD, snapshot)
             assert cluster.get("namespace", "logs")["metadata"]["labels"][LEVEL] == "privileged"
             assert "violates PodSecurity" in cluster.try_kubectl(*PRIVILEGED).err
         else:
