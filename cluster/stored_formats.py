@@ -60,6 +60,10 @@ def _for_amd64(content: Content) -> Content:
     return {"architecture": "amd64", "replaced_packages": {}, **content}
 
 
+def _without_journal(content: Content) -> Content:
+    return {key: value for key, value in content.items() if key != "journalStage"}
+
+
 def _without_features(content: Content) -> Content:
     return {key: value for key, value in content.items() if key != "features"}
 
@@ -185,7 +189,7 @@ LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup", (_fields_added,))
 STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 6)
-MOVE = Format("the record of a move", (_fields_added,))
+MOVE = Format("the record of a move", (_fields_added, _without_journal))
 VOLUME_MOVE = Format("the record of a move of volumes")
 REPLICATED_VOLUME = Format("the record of a replicated volume")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))

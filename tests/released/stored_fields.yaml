@@ -246,7 +246,7 @@ LOG_POSITIONS:
   - .logs.*[0] int
   - .logs.*[1] int
 MOVE:
-  format: 2
+  format: 3
   fields:
   - .awaited[][0] str
   - .awaited[][1] str
@@ -273,7 +273,6 @@ MOVE:
   - .hasStopped bool
   - .host str
   - .id str
-  - .journalStage Planning|Waiting|Clearing|Preparing|Copying|Stopping|BackingUp|Restoring|Switching|Starting|Finishing|Returning|Undoing
   - .keptIn str
   - .log[] str
   - .logged int

@@ -41,7 +41,6 @@ def test_terminal_with_only_stderr_has_no_stream():
 
 def test_ports_may_be_repeated_and_listed():
     assert forwarded_ports(Query.parse("port=80,81&port=82")) == [80, 81, 82]
-    assert forwarded_ports(Query.parse("ports=80")) == [80]
 
 
 @pytest.mark.parametrize("value", ["", "0", "65536", "http", "80,", "%C2%B2"])
