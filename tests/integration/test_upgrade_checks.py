@@ -9,8 +9,10 @@ from cluster.client.rest import ApiClient
 from cluster.data.kinds import SESSION
 from cluster.machinery.status_errors import ApiError
 from cluster.testing import control_plane
+from cluster.version import PREVIOUS
 from provisioner.actions.upgrade.warnings import object_warnings
 from provisioner.operations import smoke
+from provisioner.upgrades.steps import convert_objects
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.waiting import until
 
@@ -59,8 +61,8 @@ async def test_objects_that_the_new_release_treats_differently_are_named(client)
     volume = {"metadata": {"name": "old"}, "spec": spec | {"persistentVolumeReclaimPolicy": "Recycle"}}
     await client.create(resources.named("persistentvolumes"), volume)
 
-    assert await object_warnings(client, ignores_recycling=False) == []
-    [warning] = await object_warnings(client, ignores_recycling=True)
+    assert await object_warnings(client, PREVIOUS) == []
+    [warning] = await object_warnings(client, "0.1.0")
     assert "PersistentVolume old will be deleted" in warning
 
     pod = smoke.web_pod("labelled", "node", {SESSION: "x"})
@@ -68,5 +70,19 @@ async def test_objects_that_the_new_release_treats_differently_are_named(client)
     reference = {"apiVersion": "v1", "kind": "ReplicationController", "name": "own", "uid": owner["metadata"]["uid"]}
     pod["metadata"]["ownerReferences"] = [reference]
     await until(lambda: client.create(resources.PODS, pod), "no restriction is left", ignore=ApiError)
-    [warning] = await object_warnings(client, ignores_recycling=False)
+    [warning] = await object_warnings(client, PREVIOUS)
     assert "Pod kube-system/labelled cannot be replaced" in warning
+
+
+async def test_the_metrics_api_service_of_0_1_0_is_deleted_and_that_of_metrics_server_stays(client):
+    kind, name = resources.named("apiservices.apiregistration.k8s.io"), "v1beta1.metrics.k8s.io"
+    spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
+    await client.create(kind, {"metadata": {"name": name}, "spec": spec})
+
+    await convert_objects(client, "0.1.0")
+
+    spec["service"] = {"namespace": "kube-system", "name": "metrics-server"}
+    await client.create(kind, {"metadata": {"name": name}, "spec": spec})
+    await convert_objects(client, "0.1.0")
+    assert (await client.get(kind, name))["spec"]["service"]["name"] == "metrics-server"
+    await client.delete(kind, name)

@@ -1,4 +1,4 @@
-"""An extension API server can register the metrics API, also in a cluster that an older release created."""
+"""An extension API server can register the metrics API."""
 
 from pathlib import Path
 
@@ -20,12 +20,7 @@ async def wait_for_status(api: Api, path: str, expected: int) -> None:
 
 
 async def test_metrics_server_replaces_the_built_in_api_until_it_is_removed(tmp_path: Path) -> None:
-    store = f"embedded://{tmp_path}/store.db"
-    async with serving(store, tmp_path) as older:
-        assert (await older.call("POST", SERVICES, {"metadata": {"name": NAME}, "spec": SPEC}))[0] == 201
-
-    async with serving(store, tmp_path) as api:
-        await wait_for_status(api, f"{SERVICES}/{NAME}", 404)
+    async with serving(f"embedded://{tmp_path}/store.db", tmp_path) as api:
         await wait_for_status(api, NODE_METRICS, 200)
         spec = {**SPEC, "service": {"namespace": "kube-system", "name": "metrics-server"}}
         assert (await api.call("POST", SERVICES, {"metadata": {"name": NAME}, "spec": spec}))[0] == 201

@@ -114,7 +114,7 @@ def test_clusters_are_printed_selected_and_explained(federation: Endpoint) -> No
     status = '{"status":{"phase":"Ready","kubernetesVersion":"v1.36.2"}}'
     federation.did("patch", "cluster", "one", "--subresource=status", "--type=merge", "-p", status)
     rows = federation.did("get", "cl").splitlines()
-    assert rows[0].split() == ["NAME", "STATUS", "VERSION", "NODES", "REGION", "MODE", "AGE"]
+    assert rows[0].split() == ["NAME", "STATUS", "VERSION", "NODES", "REGION", "MODE", "HANSE", "AGENT", "AGE"]
     assert rows[1].split()[:3] == ["one", "Ready", "v1.36.2"]
     assert federation.did("get", "clusters", "--field-selector=status.phase=Ready", "-o", "name") == (
         "cluster.federation/one\n"
