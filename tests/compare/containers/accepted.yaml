@@ -36,6 +36,9 @@
 - scenarios: endpoints/node
   path: node.annotations.alpha.kubernetes.io/provided-node-ip
   reason: Upstream sets it only with an external cloud provider. Hanse always does, because its Pod network reads it.
+- scenarios: endpoints/node
+  path: node.annotations.hanse.io/version
+  reason: A Node reports its version of Hanse, so that a federation can tell whether it is too old.
 - scenarios: endpoints/metrics
   path: families.kubernetes_build_info
   reason: The other labels describe a Go build.
