@@ -13,6 +13,17 @@ class Severity(StrEnum):
     INFO = "info"
 
 
+class Ref(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Names an object, or a part of the cluster such as an etcd member."""
+
+    kind: str
+    namespace: str = ""
+    name: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {f'{self.namespace}/' if self.namespace else ''}{self.name}".rstrip()
+
+
 class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     """Notifications and statuses show these. Placements and DataOperations store the first four fields."""
 
@@ -24,7 +35,7 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     until: str = ""
     """When it ends by itself, in RFC 3339."""
     subject: str = ""
-    """The host, cluster or object that has it. Empty if the problem is stored in that object, or concerns all."""
+    """The host, cluster or object that has it; by default `about`. Empty if it is stored there, or concerns all."""
     severity: Severity = Severity.WARNING
     delay: float = 0.0
     """Seconds that it must last to become an incident."""
@@ -32,6 +43,28 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     """Tells apart problems with the same reason and subject, such as two failovers of one application."""
     is_explained: bool = False
     """Another problem has caused it, and says what to do. Statuses show it, but it opens no incident."""
+    about: Ref | None = None
+    """The object that has it. Its namespace decides who may see the problem; without one, administrators do."""
+    cause: str = ""
+    """Why it exists, as one word in CamelCase. Unlike the reason, it may change while the problem lasts."""
+    caused_by: Ref | None = None
+    """If another problem is about this object, that one explains this one, and is sent in its place."""
+    remedy: str = ""
+    """Sentences that say what to do, or what the command does."""
+    since: str = ""
+    """When it began, in RFC 3339. If a check does not know that, the reporter takes the time when it first saw it."""
+    grace: float = 0.0
+    """Seconds that it must last to be shown."""
+    is_planned: bool = False
+    """It belongs to work such as a drain or an upgrade, so it hides what it causes until its grace has ended."""
+    check: str = ""
+    """The name of the check that has found it. The evaluator fills it in."""
+    acknowledged: str = ""
+    """The last day on which it needs no attention, as YYYY-MM-DD; empty if it needs attention now."""
+
+    def __post_init__(self) -> None:
+        if self.about and not self.subject:
+            msgspec.structs.force_setattr(self, "subject", str(self.about))
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -46,15 +79,15 @@ def reported_fields(problem: Problem) -> dict[str, str]:
         "severity": problem.severity.value,
         "message": problem.message,
         "command": problem.command,
+        "cause": problem.cause,
+        "remedy": problem.remedy,
     }
 
 
 class Findings(NamedTuple):
     problems: Sequence[Problem]
-    is_complete: bool = True
-    """If not, a problem that is missing may still exist."""
-    checked_reasons: Collection[str] = ()
-    """The reasons for which the list is complete in any case."""
+    unchecked: Sequence[str] = ()
+    """The checks that could not run. Their earlier problems may still exist."""
 
 
 def most_urgent_first(problems: Iterable[Problem]) -> list[Problem]:

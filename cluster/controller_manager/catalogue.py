@@ -36,10 +36,10 @@ from cluster.controller_manager.nodes.node_ipam import NodeIpamController
 from cluster.controller_manager.nodes.node_lifecycle import NodeLifecycleController
 from cluster.controller_manager.nodes.node_ttl import NodeTtlController
 from cluster.controller_manager.nodes.taint_eviction import TaintEvictionController
-from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.controller_manager.policy.cluster_role_aggregation import ClusterRoleAggregationController
 from cluster.controller_manager.policy.disruption import DisruptionController
 from cluster.controller_manager.policy.resource_quota import ResourceQuotaController
+from cluster.controller_manager.problems.controller import ProblemController
 from cluster.controller_manager.replicas.controller import ReplicaController
 from cluster.controller_manager.service_accounts.default_account import ServiceAccountController
 from cluster.controller_manager.service_accounts.legacy_token_cleaner import LegacyTokenCleaner
@@ -107,7 +107,7 @@ CONTROLLERS: Mapping[str, ControllerFactory] = {
     "volume-replica-controller": ReplicaController,
     "volume-snapshot-controller": SnapshotController,
     "backup-controller": BackupController,
-    "notification-controller": AlertNotifier,
+    "notification-controller": ProblemController,
     "maintenance-window-controller": MaintenanceWindowController,
     "persistentvolumeclaim-protection-controller": ClaimProtectionController,
     "persistentvolume-protection-controller": VolumeProtectionController,

@@ -75,16 +75,27 @@ class SharedInformers:
 
     def __init__(self, client: ApiClient, pods: Informer | None = None) -> None:
         """`pods` replaces the informer of all Pods. It must not be running yet."""
-        self._client = client
+        self.client = client
+        """It may list and watch everything."""
         self._informers: dict[str, Informer] = {} if pods is None else {PODS.qualified: pods}
 
-    def of(self, resource: Resource, *, namespace: str = "", field_selector: str = "") -> Informer:
-        name = " ".join(filter(None, (resource.qualified, namespace, field_selector)))
+    def of(
+        self, resource: Resource, *, namespace: str = "", field_selector: str = "", metadata_only: bool = False
+    ) -> Informer:
+        name = " ".join(
+            filter(None, (resource.qualified, namespace, field_selector, "metadata" if metadata_only else ""))
+        )
         informer = self._informers.get(name)
         if informer is None:
             keep = trimmed_pod if resource.qualified == PODS.qualified else None
             informer = self._informers[name] = Informer(
-                self._client, resource, namespace=namespace, field_selector=field_selector, keep=keep, share=True
+                self.client,
+                resource,
+                namespace=namespace,
+                field_selector=field_selector,
+                metadata_only=metadata_only,
+                keep=keep,
+                share=True,
             )
         return informer
 

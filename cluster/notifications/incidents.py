@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from cluster.machinery.timestamps import parse_time
 from cluster.problems import Findings, Problem, Severity, most_urgent_first, reported_fields
 from cluster.shares.limits import INCIDENTS
 from cluster.shares.tables import Budgets
@@ -74,20 +75,26 @@ def advance(
             following += [incident] if is_owed and now - (incident.absent_since or 0) < RETRY_SECONDS else []
         elif (problem := present.pop(incident.problem.key, None)) is not None:
             following.append(_continued(incident, problem, now))
-        elif not findings.is_complete and incident.problem.reason not in findings.checked_reasons:
-            following.append(incident)
         elif incident.is_open:
             absent_since = now if incident.absent_since is None else incident.absent_since
             following.append(
                 replace(incident, absent_since=absent_since, has_ended=now - absent_since >= QUIET_SECONDS)
             )
-    following += [_continued(Incident(problem, now), problem, now) for problem in present.values()]
+    for problem in present.values():
+        since = parse_time(problem.since).timestamp() if problem.since else now
+        following.append(_continued(Incident(problem, since), problem, now))
     dropped = {incident.id for incident in [kept for kept in following if kept.has_ended][:-MAX_INCIDENTS]}
     return [incident for incident in following if incident.id not in dropped]
 
 
 def _continued(incident: Incident, problem: Problem, now: float) -> Incident:
-    """The text is fixed when the incident opens. Otherwise a message with an age would cause a write in each pass."""
+    """
+    Open the incident if it is due, and send it again if it has become critical.
+
+    Its text is otherwise fixed, because a message with an age would cause a write in each pass.
+    """
+    if incident.is_open and problem.severity is Severity.CRITICAL is not incident.problem.severity:
+        return replace(incident, problem=problem, absent_since=None, told_start=())
     if incident.is_open or now - incident.since < problem.delay:
         return replace(incident, absent_since=None)
     return replace(incident, problem=problem, is_open=True)
@@ -115,7 +122,8 @@ def _limited(
                 left_out += 1
                 continue
             room -= 1
-        present[problem.key] = replace(problem, message=_cut(problem.message), command=_cut(problem.command))
+        texts = {field: _cut(getattr(problem, field)) for field in ("message", "command", "remedy")}
+        present[problem.key] = replace(problem, **texts)
     if left_out:
         overflow = Problem("TooManyProblems", f"Problems that are not reported: {left_out}.")
         present[overflow.key] = overflow

@@ -21,7 +21,7 @@ def _time(seconds: float) -> str:
 
 def _shown(incident: Incident) -> Problem:
     problem = incident.problem
-    texts = {field: printable(getattr(problem, field)) for field in ("reason", "subject", "command")}
+    texts = {field: printable(getattr(problem, field)) for field in ("reason", "subject", "command", "cause", "remedy")}
     return replace(problem, message=without_logs(problem.message), **texts)
 
 
@@ -36,7 +36,8 @@ def body(incident: Incident) -> str:
     message = without_markup(problem.message)
     if incident.has_ended:
         return f"This lasted from {_time(incident.since)} to {_time(incident.absent_since or 0)}: {message}"
-    return message + (f"\nNext step: {problem.command}" if problem.command else "")
+    next_step = f"Next step: {problem.command}" if problem.command else ""
+    return "\n".join(filter(None, (message, without_markup(problem.remedy), next_step)))
 
 
 def as_webhook(incident: Incident, source: str) -> Object:

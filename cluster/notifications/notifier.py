@@ -24,7 +24,7 @@ from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
-PASS_SECONDS = 10.0
+PASS_SECONDS = 5.0
 REPEAT_SECONDS = 60.0
 """Between heartbeats, and between the repetitions that keep alerts firing in an Alertmanager."""
 MAX_RETRY_DELAY = 300.0
@@ -129,7 +129,7 @@ class Notifier:
         if failure := next((result for result in results if isinstance(result, BaseException)), None):
             raise failure
         await self._test(secret, receivers, record)
-        if findings.is_complete and all(results):
+        if not findings.unchecked and all(results):
             LAST_PASS.set(unix_time())
             await asyncio.gather(*map(self._beat, hearts))
 

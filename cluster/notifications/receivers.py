@@ -1,15 +1,19 @@
 """Reads the receivers from their Secret. No error or representation contains a URL. Pure."""
 
 import base64
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 from yarl import URL
 
 from cluster.machinery.objects import Object
+from cluster.problems import Problem, Ref
 
 NAME = "hanse-notifications"
 """Of the Secret, and of the ConfigMap with the incidents."""
+NO_RECEIVER = "NoReceiver"
+_MANUAL = "docs/operate/notifications.md"
 _AUTHORITIES = "ca.crt"
 
 
@@ -55,3 +59,19 @@ def _is_http(text: str) -> bool:
         return url.scheme in ("http", "https") and bool(url.host) and bool(url.port)
     except ValueError:
         return False
+
+
+def receiver_problems(secret: Object | None, namespace: str) -> Iterator[Problem]:
+    """Yield a problem for each receiver that cannot be used, and one if no message would reach a person."""
+    receivers = receivers_in(secret) if secret else []
+    for receiver in (each for each in receivers if each.error):
+        message = f"Receiver {receiver.name} cannot be used: {receiver.error}."
+        remedy = f"Correct that key of Secret {namespace}/{NAME}."
+        yield Problem("ReceiverInvalid", message, about=Ref("Receiver", name=receiver.name), remedy=remedy)
+    if all(each.error or each.channel is Channel.HEARTBEAT for each in receivers):
+        message = "No receiver gets notifications, so you learn of a problem only when you look for it."
+        command = f"kubectl -n {namespace} create secret generic {NAME} --from-file=webhook=webhook.url"
+        remedy = f"Put a webhook's URL into the file webhook.url. For mail or chat, see {_MANUAL}."
+        if secret:
+            command, remedy = "", f"Add a receiver to Secret {namespace}/{NAME}, as {_MANUAL} describes."
+        yield Problem(NO_RECEIVER, message, command, about=Ref("Receiver"), remedy=remedy)

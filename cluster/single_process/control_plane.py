@@ -213,6 +213,7 @@ async def _running_parts(url: str, identity: Identity, wanted: Settings) -> Asyn
             parts.append(("pod informer", pods.run))
         if wanted.controllers:
             await asyncio.to_thread(importlib.import_module, "cluster.controller_manager.manager")
+            from cluster.api.problems.kinds import MANIFEST
             from cluster.controller_manager.context import ManagerSettings
             from cluster.controller_manager.manager import run_controllers
 
@@ -223,6 +224,7 @@ async def _running_parts(url: str, identity: Identity, wanted: Settings) -> Asyn
                 service_account_key_file=identity.service_account_key,
                 signing_cert_file=identity.ca,
                 signing_key_file=identity.ca_key,
+                addons_dir=MANIFEST.parent,
             )
             manager = await client(CONTROLLER_MANAGER, "kube-controller-manager")
             run = functools.partial(run_controllers, manager, managed, wanted=wanted.controllers, own_accounts=True)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from cluster.api.addon_objects import PRUNE_ANNOTATION, AddonKey, is_protected, key_of
+from cluster.api.problems import kinds as problem_kinds
 from cluster.data.kinds import MANIFEST
 from cluster.machinery.manifests import MODE_LABEL, RECONCILE, ManifestError, read_manifests
 from cluster.machinery.objects import Object
@@ -32,6 +33,7 @@ def _built_in(spec: ClusterSpec) -> dict[str, Path]:
     files = {f"{BUILT_IN}/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
     if not spec.federation:
         files[f"{BUILT_IN}/backups.yaml"] = MANIFEST
+        files[f"{BUILT_IN}/problems.yaml"] = problem_kinds.MANIFEST
     return files
 
 

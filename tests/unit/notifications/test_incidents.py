@@ -31,7 +31,7 @@ def messages_of(passes, is_up=lambda: True):
 
 
 def timeline(text, problem=LOST):
-    return [Findings([problem] * (sign == "x"), is_complete=sign != "?") for sign in text]
+    return [Findings([problem] * (sign == "x")) for sign in text]
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,6 @@ def timeline(text, problem=LOST):
         ("x..x..x....", 0, [(0, False), (10, True)]),
         ("xx.xx.....", 20, []),
         ("xxx....", 20, [(2, False), (6, True)]),
-        ("x????????", 0, [(0, False)]),
         ("x....x", 0, [(0, False), (4, True), (5, False)]),
     ],
 )
@@ -53,7 +52,7 @@ def test_when_messages_are_sent(text, delay, expected):
 @pytest.mark.parametrize("seed", range(20))
 def test_a_receiver_that_often_fails_gets_the_same_messages_in_the_same_order(seed):
     chance = random.Random(seed)
-    passes = timeline("".join(chance.choices("x.?", (1, 4, 1), k=100)) + "." * 200)
+    passes = timeline("".join(chance.choices("x.", (1, 4), k=100)) + "." * 200)
 
     sent = messages_of(passes, lambda: chance.random() < 0.3)
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import Flag, auto
 
 from cluster.api.acme.names import is_managed_secret
+from cluster.api.problems import kinds as problem_kinds
 from cluster.api.quota import is_terminal
 from cluster.api.resources import by_kind
 from cluster.api.storage import replicas
@@ -128,6 +129,7 @@ _ROLES = tuple(f"{kind}.{RBAC}" for kind in ("Role", "RoleBinding", "ClusterRole
 STAYING = (
     # What has a meaning only in its own cluster.
     Staying(("Event", "Event.events.k8s.io"), ALL, "about what happened in one cluster"),
+    Staying(tuple(f"{each.kind}.{each.group}" for each in problem_kinds.ALL), ALL, "found by each cluster itself"),
     Staying(("ControllerRevision.apps",), ALL, "created by each cluster's controllers"),
     Staying(("Lease.coordination.k8s.io", "LeaseCandidate.coordination.k8s.io"), ALL, "held by a process"),
     Staying(("CertificateSigningRequest.certificates.k8s.io", "PodCertificateRequest.certificates.k8s.io"), ALL,

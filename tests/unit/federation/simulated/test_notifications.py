@@ -13,8 +13,8 @@ from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.cli_support.notification_test import request_test
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
-from cluster.controller_manager.notify_alerts import AlertNotifier
 from cluster.controller_manager.object_series import ObjectSeries
+from cluster.controller_manager.problems.controller import ProblemController
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.kinds import CLAIMS
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
@@ -132,7 +132,7 @@ async def test_a_clusters_alert_does_not_end_while_prometheus_is_down(stack):
         client.response = f'{{"data":{{"alerts":[{alert % ("a", "firing")},{alert % ("b", "pending")}]}}}}'.encode()
         await configure(client, {"webhook": f"{listener.url}/hook", "alertmanager": listener.url}, "kube-system")
         context = Context(client, SharedInformers(client), ManagerSettings())
-        notifier = AlertNotifier(context)
+        notifier = ProblemController(context)
         async with background(context.informers.run()), background(notifier.run()):
             await asyncio.sleep(20)
             client.response = b""
@@ -156,7 +156,7 @@ async def test_a_worker_that_has_stopped_the_window_causes_no_other_message(stac
         receivers = {"webhook": base64.b64encode(f"{listener.url}/hook".encode()).decode()}
         site.put(SECRETS, {"metadata": {"name": NAME, "namespace": "kube-system"}, "data": receivers})
         context = Context(client, SharedInformers(client), ManagerSettings())
-        notifier = AlertNotifier(context)
+        notifier = ProblemController(context)
         async with background(context.informers.run()), background(notifier.run()):
             await asyncio.sleep(30)
     told = {(kind, subject) for _, kind, subject in listener.told()}
@@ -184,7 +184,7 @@ async def test_replicated_claims_report_lost_writes_and_long_waits_without_monit
         receivers = {"webhook": base64.b64encode(f"{listener.url}/hook".encode()).decode()}
         site.put(SECRETS, {"metadata": {"name": NAME, "namespace": "kube-system"}, "data": receivers})
         context, series = Context(client, SharedInformers(client), ManagerSettings()), ObjectSeries()
-        notifier = AlertNotifier(context)
+        notifier = ProblemController(context)
         series.follow(context.informers)
         async with background(context.informers.run()), background(notifier.run()):
             await asyncio.sleep(240)

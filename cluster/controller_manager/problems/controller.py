@@ -1,0 +1,98 @@
+"""Gives the evaluator the cluster's objects, and the reporter its findings."""
+
+import asyncio
+from collections import defaultdict
+
+import orjson
+
+from cluster.api import resources
+from cluster.api.resources import Resource
+from cluster.client.informer import Informer
+from cluster.client.served_kinds import ServedKinds
+from cluster.clock import monotonic, utc_now
+from cluster.controller_manager.context import Context
+from cluster.controller_manager.problems.evaluate import CHECKS, evaluate, kinds_of
+from cluster.controller_manager.problems.observed import Kind, Listed, Objects, Observed, Selection
+from cluster.controller_manager.problems.receivers import NAMESPACE, RECEIVERS
+from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.notifications.reporter import Reporter
+from cluster.problems import Findings
+from cluster.waiting import Wait
+
+ALERTS_SECONDS = 15.0
+_SYNC_SECONDS = 30.0
+_RESTLESS = ("leases", "events")
+"""These change all the time, so a change starts no pass."""
+
+
+class ProblemController:
+    def __init__(self, context: Context) -> None:
+        self._client, self._name = context.client, context.settings.cluster_name
+        self._informers: dict[Kind, Informer] = {}
+        custom: dict[str, list[Resource]] = defaultdict(list)
+        for kind in kinds_of(CHECKS):
+            resource, namespace, selector, metadata_only = kind if isinstance(kind, Selection) else Selection(kind)
+            if resources.by_path(resource.group, resource.version, resource.plural) is None:
+                custom[resource.root].append(resource)
+            else:
+                self._informers[kind] = context.informers.of(
+                    resource, namespace=namespace, field_selector=selector, metadata_only=metadata_only
+                )
+        source = f"cluster/{self._name}"
+        self._reporter = Reporter(context.client, self._informers[RECEIVERS], NAMESPACE, source, self._find)
+        self._custom = [
+            (kinds, ServedKinds(context.informers.client, kinds, self._wake, statuses=True))
+            for kinds in custom.values()
+        ]
+        for informer in self._informers.values():
+            if informer.resource.plural not in _RESTLESS:
+                informer.add_handler(self._wake, self._wake, self._wake)
+        self._alerts: list[Object] | str = []
+        self._watched_at = dict.fromkeys(self._informers.values(), monotonic())
+
+    def _wake(self, *_: Object | None) -> None:
+        self._reporter.wake()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            for _, served in self._custom:
+                tasks.create_task(served.run(), name="custom resources of problems")
+            self._alerts = await self._firing_alerts()
+            tasks.create_task(self._follow_alerts(), name="alerts")
+            await Wait(_SYNC_SECONDS).last_obstacle(self._is_syncing)
+            self._watched_at = dict.fromkeys(self._watched_at, monotonic())
+            await self._reporter.run()
+
+    async def _is_syncing(self) -> bool:
+        return not all(served.has_synced for _, served in self._custom)
+
+    async def _find(self) -> Findings:
+        objects: dict[Kind, Objects] = dict(self._informers)
+        unknown: set[Kind] = set()
+        for kinds, served in self._custom:
+            objects |= {kind: Listed(served.list(kind)) for kind in kinds}
+            unknown.update(() if served.has_synced else kinds)
+        for kind, informer in self._informers.items():
+            if informer.is_watching:
+                self._watched_at[informer] = monotonic()
+            elif monotonic() - self._watched_at[informer] > _SYNC_SECONDS:
+                unknown.add(kind)
+        return evaluate(Observed(self._name, utc_now(), objects, self._alerts), unknown=unknown)
+
+    async def _follow_alerts(self) -> None:
+        while True:
+            await asyncio.sleep(ALERTS_SECONDS)
+            self._alerts = await self._firing_alerts()
+
+    async def _firing_alerts(self) -> list[Object] | str:
+        """Return the alerts that fire, or why they cannot be read. A cluster without monitoring has none."""
+        try:
+            async with asyncio.timeout(3):
+                response = await self._client.request("GET", "/prometheus/api/v1/alerts")
+            return [alert for alert in orjson.loads(response)["data"]["alerts"] if alert["state"] == "firing"]
+        except NotFound:
+            return []
+        except (ApiError, TimeoutError, ValueError, KeyError) as error:
+            return f"Prometheus does not respond: {str(error) or 'the request timed out'}"

@@ -1,0 +1,88 @@
+"""What the checks for problems read, and the form of a check. Pure."""
+
+import datetime as dt
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol, Self, TypeVar
+
+from cluster.api.resources import Resource
+from cluster.machinery.objects import Key, Object, key_of
+from cluster.problems import Problem
+
+_Shared = TypeVar("_Shared")
+
+
+class Selection(NamedTuple):
+    """A part of a built-in kind's objects, for kinds that are too large to keep whole, such as Secrets."""
+
+    resource: Resource
+    namespace: str = ""
+    field_selector: str = ""
+    metadata_only: bool = False
+
+
+Kind = Resource | Selection
+"""A custom resource that is not installed has no objects."""
+
+
+class Objects(Protocol):
+    """The part of an informer that checks use."""
+
+    def list(self, namespace: str = "") -> Sequence[Object]: ...
+
+    def get(self, key: Key) -> Object | None: ...
+
+
+class Listed:
+    """Objects that no informer has."""
+
+    def __init__(self, objects: Iterable[Object]) -> None:
+        self._objects = {key_of(obj): obj for obj in objects}
+        self._by_namespace: dict[str, list[Object]] = defaultdict(list)
+        for key, obj in self._objects.items():
+            self._by_namespace[key.namespace].append(obj)
+
+    def list(self, namespace: str = "") -> Sequence[Object]:
+        return self._by_namespace.get(namespace, ()) if namespace else tuple(self._objects.values())
+
+    def get(self, key: Key) -> Object | None:
+        return self._objects.get(key)
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The cluster at one moment. The objects belong to the informers, so a check must not change them."""
+
+    name: str
+    """That of the cluster, for commands."""
+    now: dt.datetime
+    objects: Mapping[Kind, Objects]
+    alerts: Sequence[Object] | str = ()
+    """The alerts that fire in Prometheus, or why they cannot be read."""
+    _shared: dict[object, Any] = field(default_factory=dict)
+
+    def all(self, kind: Kind, namespace: str = "") -> Sequence[Object]:
+        return self.objects[kind].list(namespace)
+
+    def get(self, kind: Kind, name: str, namespace: str = "") -> Object | None:
+        return self.objects[kind].get(Key(namespace, name))
+
+    def shared(self, compute: Callable[[Self], _Shared]) -> _Shared:
+        """Return `compute(self)`, which runs only once in a pass. Use it for an index that several checks need."""
+        if compute not in self._shared:
+            self._shared[compute] = compute(self)
+        result: _Shared = self._shared[compute]
+        return result
+
+
+class NotCheckedError(Exception):
+    """A check lacks what it needs. Its earlier problems stay, and the list counts as incomplete."""
+
+
+class Check(NamedTuple):
+    name: str
+    """Lowercase words that tell a user what was not checked, such as "backups"."""
+    kinds: Sequence[Kind]
+    """All that `find` reads."""
+    find: Callable[[Observed], Iterable[Problem]]

@@ -1,0 +1,122 @@
+"""Checks for problems again and again, and gives the one list to the API, the metric and the receivers."""
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Awaitable, Callable
+
+from cluster.client.informer import Informer
+from cluster.client.metrics import Gauge
+from cluster.client.rest import ApiClient
+from cluster.clock import unix_time
+from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.timestamps import from_unix
+from cluster.notifications import tracking
+from cluster.notifications.listing import RENEW_SECONDS, Listing
+from cluster.notifications.notifier import Notifier
+from cluster.problems import Findings, Ref
+from cluster.process.supervision import restart_on_error
+
+log = logging.getLogger(__name__)
+
+PASS_SECONDS = 5.0
+SHORTEST_PAUSE = 1.0
+_PAUSE_FACTOR = 20
+"""While objects keep changing, the passes take at most a twentieth of a core."""
+
+PROBLEM = Gauge(
+    "hanse_problem",
+    "1 for each problem that is not acknowledged. `explained` is true if another one has caused it.",
+    ("reason", "cause", "severity", "kind", "namespace", "name", "explained"),
+)
+LAST_CHECK = Gauge("hanse_problem_check_timestamp_seconds", "When all checks for problems last ran.")
+
+
+class Reporter:
+    """
+    Runs in the leader of a cluster's or a federation's controller managers.
+
+    Args:
+        secrets: An informer that has the Secret with the receivers. The caller runs it.
+        namespace: Of that Secret.
+        source: Names the cluster or federation in messages.
+    """
+
+    def __init__(
+        self, client: ApiClient, secrets: Informer, namespace: str, source: str, find: Callable[[], Awaitable[Findings]]
+    ) -> None:
+        self._find, self._listing = find, Listing(client)
+        self._notifier = Notifier(client, secrets, namespace, source, self._unacknowledged)
+        self._tracked: tracking.Tracked = {}
+        self._findings, self._time = Findings([]), 0.0
+        self._changed, self._checked = asyncio.Event(), asyncio.Event()
+        self._exported: set[tuple[str, ...]] = set()
+
+    def wake(self) -> None:
+        """Start the next pass early, because an object has changed."""
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Run until cancelled. Each surface has its own task, so a slow one does not delay the others."""
+        await restart_on_error("problems", self._resume, PASS_SECONDS)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(restart_on_error("problems", self._check, PASS_SECONDS))
+            await self._checked.wait()
+            tasks.create_task(restart_on_error("list of problems", self._list, PASS_SECONDS))
+            await self._notifier.run()
+
+    async def _resume(self) -> None:
+        self._tracked = tracking.resumed(await self._listing.load(), unix_time())
+
+    async def _check(self) -> None:
+        while True:
+            self._changed.clear()
+            now, began = unix_time(), time.thread_time()
+            findings = await self._find()
+            self._tracked = tracking.advance(self._tracked, findings, now)
+            self._findings, self._time = Findings(tracking.shown_in(self._tracked, now), findings.unchecked), now
+            self._export(await self._unacknowledged())
+            self._checked.set()
+            # Whole seconds, so that a run in virtual time does not depend on the processor's speed.
+            pause = min(max(SHORTEST_PAUSE, int((time.thread_time() - began) * _PAUSE_FACTOR)), PASS_SECONDS)
+            await asyncio.sleep(pause)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PASS_SECONDS - pause):
+                    await self._changed.wait()
+
+    async def _list(self) -> None:
+        while True:
+            await self._checked.wait()
+            self._checked.clear()
+            try:
+                await self._listing.write(*self._findings, from_unix(int(self._time)))
+            except NotFound as error:
+                log.debug("the kinds that list problems are not installed yet: %s", error)
+            except (ApiError, TimeoutError) as error:
+                log.warning("cannot list the problems: %s", error)
+                await asyncio.sleep(PASS_SECONDS)
+
+    async def _unacknowledged(self) -> Findings:
+        today = from_unix(int(self._time)).date()
+        problems = [self._listing.acknowledged(each, today) for each in self._findings.problems]
+        is_stale = unix_time() - self._time > 2 * RENEW_SECONDS
+        return Findings(
+            [each for each in problems if not each.acknowledged], ["all"] if is_stale else self._findings.unchecked
+        )
+
+    def _export(self, findings: Findings) -> None:
+        series: set[tuple[str, ...]] = set()
+        for each in findings.problems:
+            about = each.about or Ref("", name=each.subject)
+            explained = str(each.is_explained).lower()
+            series.add(
+                (each.reason, each.cause, each.severity.value, about.kind, about.namespace, about.name, explained)
+            )
+        for labels in self._exported - series:
+            PROBLEM.forget(*labels)
+        for labels in series:
+            PROBLEM.set(1, *labels)
+        self._exported = series
+        if not findings.unchecked:
+            LAST_CHECK.set(self._time)
