@@ -38,7 +38,7 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     """The host, cluster or object that has it; by default `about`. Empty if it is stored there, or concerns all."""
     severity: Severity = Severity.WARNING
     delay: float = 0.0
-    """Seconds that it must last to become an incident."""
+    """Seconds that it must last to become an incident; infinite if it is only shown."""
     occurrence: str = ""
     """Tells apart problems with the same reason and subject, such as two failovers of one application."""
     is_explained: bool = False
@@ -48,7 +48,7 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     cause: str = ""
     """Why it exists, as one word in CamelCase. Unlike the reason, it may change while the problem lasts."""
     caused_by: Ref | None = None
-    """If another problem is about this object, that one explains this one, and is sent in its place."""
+    """If a problem of this object can explain others, it is sent in the place of this one."""
     remedy: str = ""
     """Sentences that say what to do, or what the command does."""
     since: str = ""
@@ -57,6 +57,8 @@ class Problem(msgspec.Struct, frozen=True, omit_defaults=True):
     """Seconds that it must last to be shown."""
     is_planned: bool = False
     """It belongs to work such as a drain or an upgrade, so it hides what it causes until its grace has ended."""
+    can_explain: bool = False
+    """It can stop other things although it is not critical by itself. A critical or a planned problem always can."""
     check: str = ""
     """The name of the check that has found it. The evaluator fills it in."""
     acknowledged: str = ""

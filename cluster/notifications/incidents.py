@@ -1,6 +1,7 @@
 """Decides when a problem becomes an incident, when that ends, and which receiver must be notified. Pure."""
 
 import hashlib
+import math
 import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
@@ -66,7 +67,9 @@ def advance(
 ) -> list[Incident]:
     """Return the incidents after a pass, oldest first."""
     firing = {incident.problem.key for incident in incidents if incident.is_open and not incident.has_ended}
-    problems = [problem for problem in findings.problems if not problem.is_explained or problem.key in firing]
+    problems = [
+        each for each in findings.problems if each.key in firing or not (each.is_explained or math.isinf(each.delay))
+    ]
     present = _limited(problems, {incident.problem.key for incident in incidents if not incident.has_ended})
     following: list[Incident] = []
     for incident in incidents:

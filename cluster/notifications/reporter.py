@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+
+from msgspec.structs import astuple
 
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
@@ -15,7 +17,7 @@ from cluster.machinery.timestamps import from_unix
 from cluster.notifications import tracking
 from cluster.notifications.listing import RENEW_SECONDS, Listing
 from cluster.notifications.notifier import Notifier
-from cluster.problems import Findings, Ref
+from cluster.problems import Findings, Problem, Ref
 from cluster.process.supervision import restart_on_error
 
 log = logging.getLogger(__name__)
@@ -27,8 +29,8 @@ _PAUSE_FACTOR = 20
 
 PROBLEM = Gauge(
     "hanse_problem",
-    "1 for each problem that is not acknowledged. `explained` is true if another one has caused it.",
-    ("reason", "cause", "severity", "kind", "namespace", "name", "explained"),
+    "1 for each problem that is not acknowledged. Its state is pending, firing once it is sent, or explained.",
+    ("reason", "cause", "severity", "kind", "namespace", "name", "check", "state"),
 )
 LAST_CHECK = Gauge("hanse_problem_check_timestamp_seconds", "When all checks for problems last ran.")
 
@@ -52,6 +54,11 @@ class Reporter:
         self._findings, self._time = Findings([]), 0.0
         self._changed, self._checked = asyncio.Event(), asyncio.Event()
         self._exported: set[tuple[str, ...]] = set()
+
+    @property
+    def shown(self) -> Sequence[Problem]:
+        """The problems that the last pass has shown, or that the previous leader has listed."""
+        return [seen.shown for seen in self._tracked.values() if seen.shown]
 
     def wake(self) -> None:
         """Start the next pass early, because an object has changed."""
@@ -109,10 +116,8 @@ class Reporter:
         series: set[tuple[str, ...]] = set()
         for each in findings.problems:
             about = each.about or Ref("", name=each.subject)
-            explained = str(each.is_explained).lower()
-            series.add(
-                (each.reason, each.cause, each.severity.value, about.kind, about.namespace, about.name, explained)
-            )
+            state = "explained" if each.is_explained else "firing" if tracking.is_due(each, self._time) else "pending"
+            series.add((each.reason, each.cause, each.severity.value, *astuple(about), each.check, state))
         for labels in self._exported - series:
             PROBLEM.forget(*labels)
         for labels in series:

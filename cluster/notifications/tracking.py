@@ -43,6 +43,11 @@ def shown_in(tracked: Tracked, now: float) -> list[Problem]:
     return most_urgent_first(seen.shown for seen in tracked.values() if seen.shown and seen.last_seen == now)
 
 
+def is_due(shown: Problem, now: float) -> bool:
+    """Return whether a problem that is shown is also sent."""
+    return not shown.is_explained and now >= parse_time(shown.since).timestamp() + shown.delay
+
+
 def advance(before: Tracked, findings: Findings, now: float) -> Tracked:
     """Return the state after a pass. A problem that returns within QUIET_SECONDS has no new grace."""
     found = {each.key: each for each in reversed(most_urgent_first(findings.problems))}
@@ -71,11 +76,11 @@ def advance(before: Tracked, findings: Findings, now: float) -> Tracked:
 
 
 def _continued(earlier: Seen | None, problem: Problem, now: float) -> Seen:
-    """Return the entry of a problem that was found again. Until it is shown, its check may move its start."""
+    """Return the entry of a problem that was found. Its start never moves forward, as those of a crash loop do."""
     stated = min(now, parse_time(problem.since).timestamp()) if problem.since else None
     if earlier is None:
         return Seen(problem, stated or now, now)
-    since = earlier.since if earlier.shown or stated is None else stated
+    since = earlier.since if earlier.shown else min(earlier.since, stated or now)
     return earlier._replace(found=problem, since=since, last_seen=now)
 
 
@@ -91,8 +96,9 @@ def _causes(current: Tracked) -> dict[tuple[str, str, str], Problem]:
     """Return the first cause of each problem that has one. `current` has the most urgent problems first."""
     about: dict[Ref | None, Problem] = {}
     for seen in current.values():
-        if seen.found.about:
-            about.setdefault(seen.found.about, seen.found)
+        each = seen.found
+        if each.about and (each.severity is Severity.CRITICAL or each.is_planned or each.can_explain):
+            about.setdefault(each.about, each)
     causes = {}
     for key, seen in current.items():
         chain = [seen.found]
@@ -106,7 +112,7 @@ def _causes(current: Tracked) -> dict[tuple[str, str, str], Problem]:
 def _with_effects(problem: Problem, seen: Seen, effects: Sequence[Seen]) -> Problem:
     """Return the problem with the objects that it affects, and as urgent as the most urgent of them."""
     due = min([_due(seen), *(_due(each, is_explained=True) for each in effects if not problem.is_planned)])
-    problem = replace(problem, delay=max(0.0, due - seen.since))
+    problem = replace(problem, delay=max(0.0, round(due - seen.since, 0)))
     if not effects:
         return problem
     own = problem.about.namespace if problem.about else ""

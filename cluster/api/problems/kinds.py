@@ -15,6 +15,8 @@ CURRENT = "current"
 """The name of the only ProblemCheck."""
 ACKNOWLEDGED = f"{GROUP}/acknowledged"
 """Annotation of a problem that is not critical: the last day on which it needs no attention, as YYYY-MM-DD."""
+FORWARDED_UNTIL = f"{GROUP}/forwarded-until"
+"""Annotation of a member's Namespace federation-system: until when its federation sends its critical problems."""
 
 MANIFEST = Path(__file__).with_name("addon") / "problems.yaml"
 """The CRDs and the roles that may read them, which are installed as an addon."""

@@ -16,11 +16,12 @@ STALE_SECONDS = 60.0
 """A list that was not checked for this long is unknown. A change of the leader takes less."""
 _FIELDS = {
     **{name: name for name in ("reason", "cause", "severity", "since", "message", "remedy", "command")},
-    **{name: name for name in ("subject", "occurrence", "check", "about")},
+    **{name: name for name in ("subject", "occurrence", "check", "about", "delay")},
     "is_explained": "isExplained",
     "caused_by": "causedBy",
 }
 _MAX_TEXT = 2000
+_NEVER = 2**31 - 1
 
 
 def ref_of(obj: Object) -> Ref:
@@ -41,6 +42,8 @@ def object_of(problem: Problem) -> Object:
     """Return the Problem or ClusterProblem that lists the problem."""
     resource, key = place_of(problem)
     fields = msgspec.to_builtins(problem) | {"severity": problem.severity.value}
+    if problem.delay:
+        fields["delay"] = int(min(problem.delay, _NEVER))
     status = {stored: fields[name] for name, stored in _FIELDS.items() if name in fields}
     return {
         "apiVersion": f"{resource.group}/{resource.version}",

@@ -79,7 +79,8 @@ class ProblemController:
                 self._watched_at[informer] = monotonic()
             elif monotonic() - self._watched_at[informer] > _SYNC_SECONDS:
                 unknown.add(kind)
-        return evaluate(Observed(self._name, utc_now(), objects, self._alerts), unknown=unknown)
+        shown = {problem.key for problem in self._reporter.shown}
+        return evaluate(Observed(self._name, utc_now(), objects, self._alerts, shown), unknown=unknown)
 
     async def _follow_alerts(self) -> None:
         while True:

@@ -2,7 +2,7 @@
 
 import datetime as dt
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
@@ -60,6 +60,8 @@ class Observed:
     objects: Mapping[Kind, Objects]
     alerts: Sequence[Object] | str = ()
     """The alerts that fire in Prometheus, or why they cannot be read."""
+    shown: Collection[tuple[str, str, str]] = ()
+    """The keys of the problems that the last pass has shown."""
     _shared: dict[object, Any] = field(default_factory=dict)
 
     def all(self, kind: Kind, namespace: str = "") -> Sequence[Object]:

@@ -2,9 +2,12 @@
 
 from collections.abc import Iterator
 
-from cluster.api.resources import SECRETS
+from cluster.api.problems.kinds import FORWARDED_UNTIL
+from cluster.api.resources import NAMESPACES, SECRETS
 from cluster.controller_manager.problems.observed import Check, Observed, Selection
-from cluster.notifications.receivers import NAME, receiver_problems
+from cluster.machinery.objects import annotations_of
+from cluster.machinery.timestamps import format_time
+from cluster.notifications.receivers import NAME, NO_RECEIVER, receiver_problems
 from cluster.problems import Problem
 
 NAMESPACE = "kube-system"
@@ -12,7 +15,11 @@ RECEIVERS = Selection(SECRETS, NAMESPACE, f"metadata.name={NAME}")
 
 
 def _find(observed: Observed) -> Iterator[Problem]:
-    return receiver_problems(observed.get(RECEIVERS, NAME, NAMESPACE), NAMESPACE)
+    member = observed.get(NAMESPACES, "federation-system")
+    is_forwarded = member and annotations_of(member).get(FORWARDED_UNTIL, "") > format_time(observed.now)
+    for problem in receiver_problems(observed.get(RECEIVERS, NAME, NAMESPACE), NAMESPACE):
+        if not (is_forwarded and problem.reason == NO_RECEIVER):
+            yield problem
 
 
-CHECK = Check("receivers", (RECEIVERS,), _find)
+CHECK = Check("receivers", (RECEIVERS, NAMESPACES), _find)

@@ -41,6 +41,7 @@ items:
                 subject: {type: string, description: What has the problem.}
                 occurrence: {type: string, description: Tells apart problems with the same reason and subject.}
                 check: {type: string, description: The check that has found it.}
+                delay: {type: integer, description: The seconds after its start at which it is sent to the receivers.}
                 isExplained: {type: boolean, description: Whether another problem has caused it and is sent instead.}
                 about:
                   type: object
