@@ -15,7 +15,7 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 # Debian packages that the integration and machine tests run. etcd comes from the release bundle.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark \
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients qemu-system-x86 qemu-utils dnsmasq-base iptables pebble restic \
-	tinyproxy-bin btrfs-progs sudo zsh tcsh fish
+	tinyproxy-bin btrfs-progs sudo zsh tcsh fish libnss3-tools
 # What the long tests need to emulate arm64, to delay and encrypt traffic between sites, to copy databases and to build the
 # guests' kernel.
 SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools mariadb-server postgresql sqlite3 \

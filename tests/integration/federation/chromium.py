@@ -7,9 +7,10 @@ import itertools
 import json
 import pathlib
 import shutil
+import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 
 import aiohttp
@@ -35,7 +36,6 @@ _FLAGS = (
     # Each window would also render Chromium's toolbar and address bar as web pages.
     "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,WebUIReloadButton,"
     "PreloadTopChromeWebUI,SpareRendererForSitePerProcess",
-    "--ignore-certificate-errors",
     "--remote-debugging-port=0",
 )
 _WITHOUT_NETLINK = (sys.executable, "-m", "tests.without_netlink")
@@ -135,14 +135,34 @@ def _complaint(reported: dict[str, Any]) -> str:
             return ""
 
 
+def _import_authorities(home: pathlib.Path, files: Sequence[pathlib.Path]) -> None:
+    """Create the user's certificate database with `certutil`, from Debian's libnss3-tools."""
+    database = home / ".pki" / "nssdb"
+    database.mkdir(parents=True)
+    certutil = ("certutil", "-d", f"sql:{database}")
+    subprocess.run([*certutil, "-N", "--empty-password"], check=True)
+    for file in files:
+        subprocess.run([*certutil, "-A", "-t", "C,,", "-n", str(file), "-i", file], check=True)
+
+
 @contextlib.contextmanager
-def browser(home: pathlib.Path) -> Iterator[str]:
-    """Start a browser with one empty tab and yield its DevTools address."""
+def browser(home: pathlib.Path, authorities: Sequence[pathlib.Path] | None = None) -> Iterator[str]:
+    """
+    Start a browser with one empty tab and yield its DevTools address.
+
+    Args:
+        authorities: The CA files to import, as a user would. Without the list, the browser accepts any certificate.
+    """
     assert CHROMIUM is not None
     home.mkdir(parents=True, exist_ok=True)
     profile, log = home / "profile", home / "chromium.log"
     port = profile / "DevToolsActivePort"
-    with process(log, *_WITHOUT_NETLINK, CHROMIUM, *_FLAGS, f"--user-data-dir={profile}", "about:blank") as running:
+    flags = [*_FLAGS, f"--user-data-dir={profile}"]
+    if authorities is None:
+        flags.append("--ignore-certificate-errors")
+    else:
+        _import_authorities(home, authorities)
+    with process(log, "env", f"HOME={home}", *_WITHOUT_NETLINK, CHROMIUM, *flags, "about:blank") as running:
         deadline = time.monotonic() + START_SECONDS
         while not (port.exists() and port.read_text().strip()):
             assert time.monotonic() < deadline, log.read_text(errors="replace")[-2000:]

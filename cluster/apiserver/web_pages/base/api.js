@@ -1,17 +1,33 @@
 // The API client: paginated lists, watches that reconnect, and streams.
 
+import { setClock } from "./clock.js";
+
 const PAGE = 250; // objects per page, few enough to process within one frame
 const IDLE_TIMEOUT = 150_000; // ms without a message, including bookmarks, after which a watch is considered dead
 const MAX_BACKOFF = 10_000;
 const RETRY_DELAY = 400; // ms before retrying a read that a network error interrupted
 const PROTOCOL = "base64.binary.k8s.io";
 const TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io.";
+const SENDABLE = /^[ -~]*$/; // a browser refuses to send other characters in a header
+export const YAML = "application/yaml";
 
 let line = new AbortController(); // aborts pending reads when the browser goes offline; they are retried
 addEventListener("offline", () => {
   line.abort();
   line = new AbortController();
 });
+
+/** Return the path of a kind, which is `{group, version, plural, namespaced}`. Without a name, it is that of the list. */
+export function path(kind, namespace = "", name = "", subresource = "") {
+  const root = kind.group ? `/apis/${kind.group}/${kind.version}` : `/api/${kind.version}`;
+  const within = kind.namespaced && namespace ? ["namespaces", namespace] : [];
+  return [root, ...[...within, kind.plural, name, subresource].filter(Boolean).map(encodeURIComponent)].join("/");
+}
+
+/** Return a field selector query. The value is escaped, because role names can contain any character. */
+export function where(field, value) {
+  return `fieldSelector=${encodeURIComponent(`${field}=${value.replace(/[\\,=]/g, "\\$&")}`)}`;
+}
 
 export class ApiError extends Error {
   /** `causes`: the Status's causes, such as the fields of a conflict. */
@@ -24,16 +40,21 @@ export class ApiError extends Error {
 
 export class Api {
   #token;
+  #signedOut;
   #stopping = new AbortController();
 
-  /** `token`: empty if a proxy such as `kubectl proxy` authenticates the requests. */
-  constructor(token) {
+  /**
+   * `token`: empty if a proxy such as `kubectl proxy` authenticates the requests. `signedOut` is called when the server rejects
+   * the token, and that request never settles. Without it, the request throws.
+   */
+  constructor(token, signedOut = null) {
     this.#token = token;
+    this.#signedOut = signedOut;
   }
 
   /** Return a new client with the same token, which can be closed independently. */
   again() {
-    return new Api(this.#token);
+    return new Api(this.#token, this.#signedOut);
   }
 
   /** Abort all requests and watches. Their promises never settle. */
@@ -45,13 +66,23 @@ export class Api {
     return this.#stopping.signal.aborted;
   }
 
-  /** Return whether the server responds to a HEAD request within the timeout, with any status. */
+  /** Return whether the server responds to a HEAD request within the timeout. A proxy responds with 5xx in its place. */
   async answers(file, milliseconds) {
     try {
-      await fetch(file, { method: "HEAD", cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(milliseconds) });
-      return true;
+      const response = await fetch(file, { method: "HEAD", cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(milliseconds) });
+      if (response.ok) setClock(response);
+      return response.status < 500;
     } catch {
       return false;
+    }
+  }
+
+  /** Call `signedOut` if the token is no longer valid. Other failures say nothing about the token. */
+  async checkToken() {
+    try {
+      await this.text("/api", { again: false });
+    } catch (fault) {
+      if (!(fault instanceof ApiError)) throw fault;
     }
   }
 
@@ -65,8 +96,19 @@ export class Api {
     return JSON.parse(await this.text(path, { accept })).items ?? []; // an empty list may be null
   }
 
+  /** Send a read or a dry run, and return the response as YAML. An error is in YAML too, so it is requested again as JSON. */
+  async yaml(path, options = {}) {
+    try {
+      return await this.text(path, { ...options, accept: YAML });
+    } catch (fault) {
+      if (fault.code) await this.text(path, { ...options, accept: "application/json" });
+      throw fault;
+    }
+  }
+
   /** Send a request with any content type and return the response as text. Throws ApiError. */
   async text(path, { method = "GET", body, accept = "*/*", type = "application/json", again = true } = {}) {
+    if (!SENDABLE.test(this.#token)) throw new ApiError(401, "the token has characters that no token has");
     let response;
     let answer;
     try {
@@ -79,6 +121,7 @@ export class Api {
         redirect: "error",
         signal: method === "GET" ? AbortSignal.any([this.#stopping.signal, line.signal]) : this.#stopping.signal,
       });
+      if (response.ok) setClock(response);
       answer = await response.text();
     } catch (fault) {
       if (this.closed) return new Promise(() => {}); // the caller is no longer waiting
@@ -90,6 +133,7 @@ export class Api {
       throw new ApiError(0, `the API server is not responding (${fault.message})`);
     }
     if (response.ok) return answer;
+    if (response.status === 401 && this.#signedOut) return new Promise(() => this.#signedOut());
     const { message, details } = statusOf(answer);
     throw new ApiError(response.status, message || response.statusText, details?.causes);
   }
@@ -103,21 +147,20 @@ export class Api {
 
   /**
    * List and watch a resource until `close`. Calls these methods of `listener`: begin(), items(list) for each page, end() when
-   * the list is complete, change(type, object), state(state, detail) with loading, live, waiting or forbidden, and signedOut().
+   * the list is complete, change(type, object), and state(state, detail) with loading, live, waiting or forbidden.
    * `selector`: query parameters that filter the objects.
    */
   async follow(path, listener, selector = "") {
     let wait = 0;
     while (!this.closed) {
       try {
-        listener.state("loading");
+        if (!wait) listener.state("loading"); // a retry keeps its state, so that a banner does not flicker
         const version = await this.#list(path, selector, listener);
         wait = 0;
         await this.#watchFrom(path, selector, version, listener);
       } catch (fault) {
         if (this.closed) return;
         if (!(fault instanceof ApiError)) throw fault;
-        if (fault.code === 401) return listener.signedOut();
         if (fault.code === 403 || fault.code === 404) {
           listener.state("forbidden", fault.message);
           wait = MAX_BACKOFF; // roles may change

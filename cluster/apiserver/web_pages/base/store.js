@@ -1,5 +1,10 @@
 // The records of one kind by key, maintained by a list and a watch.
 
+import { path } from "./api.js";
+
+const RETRY_FORBIDDEN = 60_000; // ms; roles can change
+const RETRY_REVIEW = 2000;
+
 export class Store {
   #fresh = null; // keys seen in the current list
 
@@ -14,6 +19,35 @@ export class Store {
     this.whole = false;
     this.state = "loading";
     this.detail = "";
+  }
+
+  /**
+   * List and watch a kind until `api` is closed, if `rights` allow it. `where`: `{namespace, selector}`. `changed` is called
+   * when the store's `state` changes, and when its list is complete.
+   */
+  async follow(api, rights, kind, { namespace = "", selector = "" }, changed) {
+    const state = (word, detail = "") => {
+      [this.state, this.detail] = [word, detail];
+      if (word === "forbidden") this.clear();
+      changed();
+    };
+    while (!api.closed) {
+      try {
+        if (await rights.may("list", kind, { namespace })) break;
+        state("forbidden");
+      } catch (fault) {
+        if (fault.code === undefined) throw fault;
+        state("waiting", fault.message);
+      }
+      await new Promise((done) => setTimeout(done, this.state === "forbidden" ? RETRY_FORBIDDEN : RETRY_REVIEW));
+    }
+    await api.follow(path(kind, namespace), {
+      begin: () => this.begin(),
+      items: (objects) => this.items(objects),
+      end: () => { this.end(); changed(); },
+      change: (type, object) => this.change(type, object),
+      state,
+    }, selector);
   }
 
   begin() {

@@ -1,7 +1,8 @@
 // The access page: which subjects have a permission, and the user's own permissions.
 
+import { path } from "./api.js";
 import { el, fill, foreign } from "./dom.js";
-import { kindOf, link, path } from "./kinds.js";
+import { kindOf, link } from "./kinds.js";
 import { placeholder } from "./listing.js";
 import { facts, section } from "./components.js";
 import { t } from "./i18n.js";

@@ -1,8 +1,9 @@
 // The action buttons next to an object's name, limited to those the user is allowed to use.
 
+import { path } from "./api.js";
 import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from "./operations.js";
 import { el, foreign } from "./dom.js";
-import { kindOf, link, path } from "./kinds.js";
+import { kindOf, link } from "./kinds.js";
 import { action, ask, say } from "./components.js";
 import { controllerOf } from "./records.js";
 import { t } from "./i18n.js";

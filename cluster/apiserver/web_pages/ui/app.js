@@ -1,8 +1,8 @@
 // The application shell: sign-in, namespace selection and navigation.
 
-import { Api, ApiError } from "./api.js";
+import { Api, ApiError, path } from "./api.js";
 import { byId, el, fill, update } from "./dom.js";
-import { path, kindOf } from "./kinds.js";
+import { kindOf } from "./kinds.js";
 import { Live } from "./live.js";
 import { say } from "./components.js";
 import { finishSignIn, providerHost, startSignIn } from "./oidc.js";
@@ -15,7 +15,6 @@ const TOKEN = "hanse-ui-token";
 const SCOPE = "hanse-ui-namespace";
 const NAMESPACE = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
 const TICK = 15_000; // ms between redraws for time-dependent states, such as ages and slow starts
-const STALE = 4000; // ms without a response before the stale data warning is shown
 const REVIEW = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
 
 const theme = new Theme("hanse-ui-theme");
@@ -26,7 +25,7 @@ class App {
     this.api = api;
     this.user = user;
     this.rights = new Rights(api);
-    this.live = new Live(api, this.rights, { changed: () => this.draw(), signedOut: () => signOut(t("signIn.expired")) });
+    this.live = new Live(api, this.rights, () => this.draw());
     this.searchText = "";
   }
 
@@ -95,9 +94,8 @@ class App {
     const live = byId("live");
     if (live.textContent !== t(`live.${state}`)) live.textContent = t(`live.${state}`);
     live.dataset.tone = { waiting: "warn", loading: "quiet", live: "good" }[state];
-    const { heard } = this.live;
-    const isStale = state === "waiting" && Date.now() - heard > STALE;
-    const said = isStale ? t("live.stale", { time: new Date(heard).toLocaleTimeString(language) }) : "";
+    const { staleSince } = this.live.connection;
+    const said = staleSince ? t("live.stale", { time: new Date(staleSince).toLocaleTimeString(language) }) : "";
     if (byId("stale").textContent !== said) byId("stale").textContent = said;
   }
 
@@ -127,8 +125,7 @@ function decoded(part) {
 }
 
 async function signIn(token, keep) {
-  const api = new Api(token);
-  const answer = await api.request("/apis/authentication.k8s.io/v1/selfsubjectreviews", { method: "POST", body: REVIEW });
+  const answer = await new Api(token).request("/apis/authentication.k8s.io/v1/selfsubjectreviews", { method: "POST", body: REVIEW });
   if (keep) sessionStorage.setItem(TOKEN, token);
   const user = String(answer.status?.userInfo?.username ?? "?");
   byId("cluster-name").textContent = location.hostname;
@@ -137,7 +134,7 @@ async function signIn(token, keep) {
   byId("user").textContent = user.split(":").at(-1);
   byId("who").textContent = t("menu.who", { user });
   byId("sign-out").hidden = !token;
-  app = new App(api, user);
+  app = new App(new Api(token, () => signOut(t("signIn.expired"))), user);
   await app.start();
 }
 
@@ -223,8 +220,7 @@ function listen() {
   addEventListener("unhandledrejection", (event) => {
     if (!(event.reason instanceof ApiError)) return;
     event.preventDefault();
-    if (event.reason.code === 401) signOut(t("signIn.expired"));
-    else say(event.reason.message, "bad");
+    say(event.reason.message, "bad");
   });
   addEventListener("click", (event) => {
     if (!byId("menu").contains(event.target)) byId("menu").open = false;

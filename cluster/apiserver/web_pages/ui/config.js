@@ -1,7 +1,8 @@
 // The list of ConfigMaps and Secrets. Their data is fetched only when one is opened.
 
+import { path } from "./api.js";
 import { el } from "./dom.js";
-import { kindOf, link, path } from "./kinds.js";
+import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { NAMES_ONLY, Polled } from "./polling.js";
 import { plainRecord } from "./records.js";

@@ -1,7 +1,8 @@
 // The Events of an object, and of a workload's Pods.
 
+import { where } from "./api.js";
 import { el, foreign, update } from "./dom.js";
-import { kindOf, path, where } from "./kinds.js";
+import { kindOf } from "./kinds.js";
 import { eventRecord } from "./records.js";
 import { Store } from "./store.js";
 import { placeholder } from "./listing.js";
@@ -12,24 +13,6 @@ export function eventsTab(app, root, { kind, namespace, name, api }) {
   const store = new Store(eventRecord, () => draw());
   const isAbout = ({ about }) => about.name === name || (hasPods && ["Pod", "ReplicaSet", "Job"].includes(about.kind) && about.name.startsWith(`${name}-`));
   const selector = hasPods ? "" : where("involvedObject.name", name);
-
-  async function follow() {
-    // Events about cluster-scoped objects, such as nodes, are in `default`.
-    const space = kind.namespaced ? namespace : "default";
-    if (!(await app.rights.may("list", kindOf("events"), { namespace: space }))) {
-      store.state = "forbidden";
-      draw();
-      return;
-    }
-    await api.follow(path(kindOf("events"), space), {
-      begin: () => store.begin(),
-      items: (objects) => store.items(objects),
-      end: () => { store.end(); draw(); },
-      change: (type, object) => store.change(type, object),
-      state: (word) => { store.state = word; },
-      signedOut: app.live.signedOut,
-    }, selector);
-  }
 
   function draw() {
     const matching = [...store.all.values()].filter(isAbout).sort((a, b) => (a.time < b.time ? 1 : -1));
@@ -43,6 +26,7 @@ export function eventsTab(app, root, { kind, namespace, name, api }) {
         el("span", { class: "message" }, foreign(event.message)), event.about.name !== name ? el("span", { class: "hint" }, foreign(`${event.about.kind} ${event.about.name}`, 300)) : null));
   }
 
-  follow();
+  // Events about cluster-scoped objects, such as nodes, are in `default`.
+  store.follow(api, app.rights, kindOf("events"), { namespace: kind.namespaced ? namespace : "default", selector }, draw);
   return { draw };
 }

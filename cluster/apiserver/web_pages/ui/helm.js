@@ -1,6 +1,7 @@
 // Read Helm releases from their storage: one Secret per revision, with the status in its labels.
 
-import { kindOf, path } from "./kinds.js";
+import { path } from "./api.js";
+import { kindOf } from "./kinds.js";
 import { NAMES_ONLY } from "./polling.js";
 
 const MOST = 32 << 20; // maximum decompressed size of a release, in bytes

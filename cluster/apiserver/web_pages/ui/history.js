@@ -1,5 +1,6 @@
 // CPU and memory history from the cluster's Prometheus, if it exists and the user may query it.
 
+import { now } from "./clock.js";
 import { el, gathered } from "./dom.js";
 import { bytes, cores } from "./quantities.js";
 import { language, number, t } from "./i18n.js";
@@ -79,7 +80,7 @@ export class History {
 
   async #read() {
     const span = this.#span;
-    const end = Math.floor(Date.now() / 1000);
+    const end = Math.floor(now() / 1000);
     const start = end - SPANS[span];
     const step = Math.max(30, Math.round(SPANS[span] / POINTS));
     const ask = async (query) => {

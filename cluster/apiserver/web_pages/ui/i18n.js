@@ -1,5 +1,6 @@
 // Translation and locale formatting. Kinds and field names are not translated.
 
+import { now } from "./clock.js";
 import { foreign } from "./dom.js";
 import en from "./messages.en.js";
 import zh from "./messages.zh.js";
@@ -59,8 +60,8 @@ export function percent(share) {
 const STEPS = [["age.days", 86_400], ["age.hours", 3600], ["age.minutes", 60]];
 
 /** Format an age, such as `4 min`. Return "" for an invalid time. */
-export function age(time, now = Date.now()) {
-  const seconds = (now - Date.parse(time)) / 1000;
+export function age(time) {
+  const seconds = (now() - Date.parse(time)) / 1000;
   if (Number.isNaN(seconds)) return "";
   const [key, length] = STEPS.find(([, length]) => seconds >= length) ?? ["age.seconds", 1];
   return t(key, { n: Math.max(0, Math.floor(seconds / length)) });

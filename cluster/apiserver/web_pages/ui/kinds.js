@@ -1,4 +1,4 @@
-// The resource kinds that the UI knows, and their API paths.
+// The resource kinds that the UI knows, and the links to their pages.
 
 const KINDS = [
   ["pods", "", "v1", "Pod"],
@@ -52,18 +52,6 @@ export function kindOf(name) {
 /** Look up the kind of an owner or an Event's object. Return undefined if the UI has no page for it. */
 export function byKind(kind) {
   return BY_KIND.get(kind);
-}
-
-/** Return an API path. Without a name it is the list; without a namespace, the list across all namespaces. */
-export function path(kind, namespace = "", name = "", subresource = "") {
-  const root = kind.group ? `/apis/${kind.group}/${kind.version}` : `/api/${kind.version}`;
-  const within = kind.namespaced && namespace ? ["namespaces", namespace] : [];
-  return [root, ...[...within, kind.plural, name, subresource].filter(Boolean).map(encodeURIComponent)].join("/");
-}
-
-/** Return a field selector query. The value is escaped, because role names can contain any character. */
-export function where(field, value) {
-  return `fieldSelector=${encodeURIComponent(`${field}=${value.replace(/[\\,=]/g, "\\$&")}`)}`;
 }
 
 /** Return the UI link to an object. */

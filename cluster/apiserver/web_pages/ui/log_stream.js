@@ -1,6 +1,7 @@
 // Stream one container's log line by line, reconnecting after interruptions.
 
-import { path, kindOf } from "./kinds.js";
+import { path } from "./api.js";
+import { kindOf } from "./kinds.js";
 
 const PROTOCOL = "base64.binary.k8s.io";
 const RETRY_DELAY = 2000; // ms

@@ -1,7 +1,8 @@
 // The log viewer, for one Pod or all Pods of a workload.
 
+import { path, where } from "./api.js";
 import { el, fill, foreign, gathered, update } from "./dom.js";
-import { kindOf, path, where } from "./kinds.js";
+import { kindOf } from "./kinds.js";
 import { LogStream, lineOf, logPath } from "./log_stream.js";
 import { action, download, say } from "./components.js";
 import { number, t } from "./i18n.js";
@@ -204,7 +205,6 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
         if (type !== "MODIFIED") changed();
       },
       state: () => {},
-      signedOut: app.live.signedOut,
     }, selector);
   }
 

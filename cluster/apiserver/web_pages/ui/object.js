@@ -1,9 +1,10 @@
 // The page of one object: its name, state and tabs.
 
+import { path, where } from "./api.js";
 import { Actions } from "./actions.js";
 import { el, foreign, update } from "./dom.js";
 import { eventsTab } from "./events.js";
-import { kindOf, link, path, where } from "./kinds.js";
+import { kindOf, link } from "./kinds.js";
 import { logsTab } from "./logs.js";
 import { statesNow } from "./network.js";
 import { mark, why } from "./components.js";
@@ -63,7 +64,6 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
       end: () => {},
       change: (type, latest) => changed(type === "DELETED" ? null : latest),
       state: told,
-      signedOut: app.live.signedOut,
     }, where("metadata.name", name));
   }
 

@@ -1,6 +1,7 @@
 // Common operations on objects, using the same API requests as kubectl.
 
-import { path, kindOf, where } from "./kinds.js";
+import { path, where } from "./api.js";
+import { kindOf } from "./kinds.js";
 
 const MERGE = "application/merge-patch+json";
 const STRATEGIC = "application/strategic-merge-patch+json";

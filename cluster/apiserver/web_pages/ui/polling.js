@@ -13,14 +13,14 @@ export class Polled {
   /** `read(api)` resolves to the `value`, or to null if it is forbidden. `changed` is called after each attempt. */
   constructor(app, read, changed, every = 15_000) {
     this.api = app.api.again();
-    this.#run(app, read, changed, every);
+    this.#run(read, changed, every);
   }
 
   close() {
     this.api.close();
   }
 
-  async #run(app, read, changed, every) {
+  async #run(read, changed, every) {
     while (!this.api.closed) {
       if (!document.hidden || !this.whole) {
         try {
@@ -28,7 +28,6 @@ export class Polled {
           [this.whole, this.state] = [true, this.value === null ? "forbidden" : "live"];
         } catch (error) {
           if (error.code === undefined) throw error;
-          if (error.code === 401) app.live.signedOut();
           [this.state, this.detail] = [error.code ? "refused" : "waiting", error.message];
         }
         if (!this.api.closed) changed();

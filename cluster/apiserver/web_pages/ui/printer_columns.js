@@ -1,6 +1,6 @@
 // The columns that `kubectl get` prints for any kind, as provided by the API, including a CRD's printer columns.
 
-import { path } from "./kinds.js";
+import { path } from "./api.js";
 import { plainRecord } from "./records.js";
 
 const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1, application/json"; // an extension API server may not support tables

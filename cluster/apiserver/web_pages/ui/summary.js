@@ -1,12 +1,13 @@
 // An object's summary tab: its main details and its Pods.
 
+import { where } from "./api.js";
 import { bindingFacts, roleFacts } from "./access.js";
 import { autoscalerFacts, autoscalerOf } from "./autoscaler.js";
 import { Data, copy } from "./data.js";
 import { el, foreign, update } from "./dom.js";
 import { Fullness } from "./volume_usage.js";
 import { HAVE_HISTORY, History } from "./history.js";
-import { byKind, kindOf, link, where } from "./kinds.js";
+import { byKind, kindOf, link } from "./kinds.js";
 import { ingressFacts, serviceFacts } from "./network.js";
 import { nodeFacts } from "./nodes.js";
 import { action, conditions, facts, mark, section } from "./components.js";

@@ -1,7 +1,8 @@
 // A shell in a container. The session runs between this tab and the container's node; no server stores it.
 
+import { path } from "./api.js";
 import { el, fill, gathered } from "./dom.js";
-import { kindOf, path } from "./kinds.js";
+import { kindOf } from "./kinds.js";
 import { action } from "./components.js";
 import { Screen } from "./screen.js";
 import { t } from "./i18n.js";

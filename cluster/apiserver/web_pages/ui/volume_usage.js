@@ -1,7 +1,8 @@
 // The usage of claims' volumes, from Prometheus or else from the kubelets, depending on the user's permissions.
 
+import { path } from "./api.js";
 import { IS_MONITORED } from "./history.js";
-import { kindOf, path } from "./kinds.js";
+import { kindOf } from "./kinds.js";
 import { Polled } from "./polling.js";
 
 const QUERY = "/prometheus/api/v1/query";
@@ -79,7 +80,7 @@ async function told(api, node) {
     return pods.flatMap((pod) => pod.volume ?? []).filter((volume) => volume.pvcRef)
       .map((volume) => [`${volume.pvcRef.namespace}/${volume.pvcRef.name}`, { used: volume.usedBytes, available: volume.availableBytes, capacity: volume.capacityBytes }]);
   } catch (error) {
-    if (error.code === undefined || error.code === 401) throw error;
+    if (error.code === undefined) throw error;
     return [];
   }
 }

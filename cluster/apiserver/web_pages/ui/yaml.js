@@ -1,8 +1,8 @@
 // The YAML tab: view an object, preview an edit, then apply it.
 
+import { path } from "./api.js";
 import { around, difference } from "./diff.js";
 import { el, fill, foreign, update } from "./dom.js";
-import { path } from "./kinds.js";
 import { action, say } from "./components.js";
 import { t } from "./i18n.js";
 

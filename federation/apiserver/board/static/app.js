@@ -91,7 +91,6 @@ class App {
         store.detail = detail;
         this.dirty();
       },
-      signedOut: () => signOut("The token is no longer accepted. Sign in again."),
     });
   }
 
@@ -345,9 +344,9 @@ function showTheme() {
 }
 
 async function signIn(token, keep) {
-  const api = new Api(token);
+  const api = new Api(token, () => signOut("The token is no longer accepted. Sign in again."));
   const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
-  const answer = await api.request("/apis/authentication.k8s.io/v1/selfsubjectreviews", { method: "POST", body: review });
+  const answer = await new Api(token).request("/apis/authentication.k8s.io/v1/selfsubjectreviews", { method: "POST", body: review });
   if (keep) sessionStorage.setItem(TOKEN, token);
   byId("sign-in").hidden = true;
   byId("app").hidden = false;
