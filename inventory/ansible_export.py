@@ -8,6 +8,7 @@ The roles read these variables:
   waits_for_all_members and service_account_issuer. For a federation also has_forwarded_ports, api_name (or ""),
   api_name_addresses, dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries) and name_servers
   (the addresses of its own name servers). With a maintenance window also hosts_without_node (their names).
+- hanse_cluster.masters: the address of each master, by name.
 - hanse_cluster.monitoring (empty if disabled): url of Prometheus, retention_days, retention_gigabytes,
   memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
 - hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
@@ -120,6 +121,7 @@ def cluster_variables(spec: ClusterSpec) -> dict[str, Any]:
         **({"routed_sources": list(spec.network.routed_sources)} if spec.network.routed_sources else {}),
         "dns_address": spec.network.dns_address,
         "api_servers": list(spec.api_servers),
+        "masters": {host.name: host.address for host in spec.masters},
         "etcd": [_member(host) for host in spec.with_role(Role.ETCD)],
         "waits_for_all_members": spec.etcd.wait_for_all_members,
         "has_forwarded_ports": any(host.public_address for host in spec.hosts),

@@ -13,6 +13,8 @@ from cluster.api import resources
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.host_reports import configuration as host_reports
+from cluster.host_reports.survey import survey
 from cluster.kubelet.certificates.projections import CertificateProjections
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.containers.handlers import Handlers
@@ -27,6 +29,7 @@ from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.node.eviction import EvictionLoop, pressure_refusal
 from cluster.kubelet.node.fencing import announce_return, node_fences
 from cluster.kubelet.node.garbage_collection import ImageCollector, rotate_logs
+from cluster.kubelet.node.host_report import keep_host_report
 from cluster.kubelet.node.machine_info import read_machine
 from cluster.kubelet.node.registration import NodeRegistration
 from cluster.kubelet.node.shutdown import NodeShutdown, delete_replaced_pods
@@ -235,6 +238,7 @@ class Kubelet:
             if self._recorder is not None and self._services is not None and self._pods is not None:
                 tasks.create_task(self._recorder.run(), name="events")
                 tasks.create_task(self._rotate_certificates(), name="certificates")
+                tasks.create_task(restart_on_error("host report", self._report_on_host), name="host report")
                 tasks.create_task(self._services.run(), name="services")
                 tasks.create_task(self._watch_pods(self._pods, self._services), name="pods")
 
@@ -248,6 +252,11 @@ class Kubelet:
             manager = CertificateManager(self.settings, self.client, self.node.recorder, self.node.host_ips)
             await manager.recover_until(self.registration.registered)
             await manager.run()
+
+    async def _report_on_host(self) -> None:
+        await self.registration.registered.wait()
+        if self.client is not None and host_reports.PATH.exists():
+            await keep_host_report(self.client, self.registration.known_node, survey)
 
     async def _watch_pods(self, pods: Informer, services: Informer) -> None:
         """Watch pods once the Node is registered, because admission needs its labels."""

@@ -36,6 +36,7 @@ _GROUPS = {
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
     "cluster/data/leases/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",
     "cluster/host_maintenance/": _WINDOWS,
+    "cluster/host_reports/": "quick-node host-faults",
     "cluster/ingress/": "node-services load shop",
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
     "cluster/kubelet/": f"{_NODE} streams applications host-faults guest-cluster",

@@ -7,8 +7,11 @@ import re
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from cluster.clock import utc_now
 from cluster.host_maintenance.configuration import Configuration
+from cluster.host_reports import configuration as host_reports
 from inventory.model import FederationSettings
 from inventory.settings_model import MaintenanceWindow
 from inventory.sources.nspawn import local_cluster
@@ -108,7 +111,10 @@ async def test_each_host_gets_the_files_of_its_roles(tmp_path: Path) -> None:
     assert "federation-apiserver.service" in [unit["name"] for unit in member["federation"]["units"]]
     assert all(request["check"] and request["contents"] for request in requests.values())
 
-    assert master["maintenance"]["files"] == master["maintenance"]["units"] == []
+    assert master["maintenance"]["units"] == []
+    (for_reports,) = master["maintenance"]["files"]
+    reports = msgspec.json.decode(for_reports["content"], type=host_reports.Configuration)
+    assert (for_reports["path"], reports.is_node, list(reports.masters)) == (str(host_reports.PATH), True, ["dev-1"])
     config = Configuration.parse(worker["maintenance"]["files"][0]["content"])
     assert (config.roles, config.window.start, config.hosts_without_node) == (["ingress", "node"], "02:00", [])
 

@@ -15,6 +15,7 @@ import socket
 import uuid
 from pathlib import Path
 
+import orjson
 from aiohttp import web
 
 from cluster.api import resources, versions
@@ -26,18 +27,19 @@ from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
 from cluster.clock import utc_now
+from cluster.host_reports.records import API_SERVER_ENDPOINT, MEMBER_PREFIX, MEMBER_REPORTS
 from cluster.machinery.names import label_value
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError, Conflict
 from cluster.machinery.timestamps import format_micro_time, parse_micro_time
 from cluster.net.server_verification import verifying_context
-from cluster.store.backend import StoreError
+from cluster.store.backend import Backend, StoreError, range_end
 
 log = logging.getLogger(__name__)
 
 _NAMESPACE = "kube-system"
 _IDENTITY_LABEL, _COMPONENT = "apiserver.kubernetes.io/identity", "kube-apiserver"
-_VERSION, _ENDPOINT = "hanse.io/kubernetes-version", "hanse.io/endpoint"
+_VERSION = "hanse.io/kubernetes-version"
 _RENEW_SECONDS, _ALIVE_SECONDS, _EXPIRY_SECONDS = 10, 40, 3600
 _REROUTED = "X-Kubernetes-APIServer-Rerouted"
 _SERVER_NAME = "kubernetes.default.svc"
@@ -46,8 +48,8 @@ _SERVER_NAME = "kubernetes.default.svc"
 class IdentityLease:
     """Renews this server's Lease, and deletes those of servers that are long gone."""
 
-    def __init__(self, registry: Registry, address: str, port: int) -> None:
-        self._registry = registry
+    def __init__(self, registry: Registry, backend: Backend, address: str, port: int) -> None:
+        self._registry, self._backend = registry, backend
         self._endpoint = f"{address}:{port}"
         digest = hashlib.sha256(self._endpoint.encode()).digest()[:16]
         self._name = "apiserver-" + base64.b32encode(digest).decode().lower().rstrip("=")
@@ -67,7 +69,10 @@ class IdentityLease:
         metadata.setdefault("labels", {})[_IDENTITY_LABEL] = _COMPONENT
         if not label_value(hostname := socket.gethostname()):
             metadata["labels"]["kubernetes.io/hostname"] = hostname
-        metadata.setdefault("annotations", {}).update({_VERSION: versions.served(), _ENDPOINT: self._endpoint})
+        metadata.setdefault("annotations", {}).update(
+            {_VERSION: versions.served(), API_SERVER_ENDPOINT: self._endpoint}
+        )
+        metadata["annotations"][MEMBER_REPORTS] = await self._member_reports()
         now = format_micro_time(utc_now())
         spec = {"holderIdentity": self._holder, "leaseDurationSeconds": _EXPIRY_SECONDS, "renewTime": now}
         lease = {"kind": LEASES.kind, "apiVersion": LEASES.api_version, "metadata": metadata, "spec": spec}
@@ -77,6 +82,13 @@ class IdentityLease:
             if _age(other) > _EXPIRY_SECONDS:
                 with contextlib.suppress(Conflict):  # it has just been renewed
                     await self._registry.delete(LEASES, _NAMESPACE, name, version=version)
+
+    async def _member_reports(self) -> str:
+        """Return the reports of etcd's members, which the controller manager cannot read from etcd."""
+        prefix = MEMBER_PREFIX.encode()
+        stored = (await self._backend.range(prefix, range_end(prefix))).kvs
+        texts = {each.key[len(prefix) :].decode(): each.value.decode(errors="replace") for each in stored}
+        return orjson.dumps(texts).decode()
 
 
 class PeerProxy:
@@ -100,7 +112,7 @@ class PeerProxy:
     def _peer_with(self, resource: Resource) -> tuple[str, int] | None:
         for lease in sorted(_identity_leases(self._registry), key=_age):
             annotations = lease["metadata"].get("annotations") or {}
-            address, _, port = annotations.get(_ENDPOINT, "").rpartition(":")
+            address, _, port = annotations.get(API_SERVER_ENDPOINT, "").rpartition(":")
             is_running = _age(lease) < _ALIVE_SECONDS and port.isdecimal()
             if is_running and resources.is_served(resource, annotations.get(_VERSION, "")):
                 return address, int(port)

@@ -93,7 +93,7 @@ class BackgroundTasks:
             address = self.options.bind_address
             if ipaddress.ip_address(address).is_unspecified:
                 address = post_start_hooks.advertise_address(self.options)
-            jobs["identity-lease"] = self._after_boot(IdentityLease(self.registry, address, port))
+            jobs["identity-lease"] = self._after_boot(IdentityLease(self.registry, self.backend, address, port))
         if self.flow_control is not None:
             jobs["flow-control"] = self.flow_control.run()
         if self.audit is not None:

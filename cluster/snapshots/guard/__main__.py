@@ -2,6 +2,7 @@
 
 import argparse
 import logging
+import threading
 import time
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from cluster.process.systemd import notify_ready
 from cluster.snapshots.guard.gateway import Gateway, GatewayError
 from cluster.snapshots.guard.guard import Guard
 from cluster.snapshots.guard.host import Host
+from cluster.snapshots.guard.report import MemberReporter
 from cluster.snapshots.programs import OWN_MEMBER
 
 log = logging.getLogger("cluster.snapshots.guard")
@@ -35,6 +37,8 @@ def main() -> None:
     installed, last_error = _installed(), ""
     guard.check_peers()
     notify_ready()
+    reporter = MemberReporter(guard.host, Gateway(Path(settings.ETCD_PKI_DIR)), flags.name, flags.endpoint)
+    threading.Thread(target=reporter.run, daemon=True).start()
     while _installed() == installed:  # systemd then starts the new release, or with the new flags
         try:
             guard.check_store()

@@ -5,7 +5,7 @@ import http.client
 import json
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from cluster.net.server_verification import verifying_context
@@ -17,6 +17,12 @@ TIMEOUT = 3.0  # seconds
 
 class GatewayError(Exception):
     """etcd did not respond, or rejected the request."""
+
+
+class Status(NamedTuple):
+    has_leader: bool
+    size: int
+    """Of the database, in bytes."""
 
 
 class Gateway:
@@ -34,13 +40,17 @@ class Gateway:
         """Unlike the client port, the peer port responds before the member has ever had a quorum."""
         return self._request(peer_url, "peer", "/members", None)[0].get("X-Etcd-Cluster-ID", "")
 
-    def read(self, url: str) -> tuple[Store, dict[str, str]]:
+    def read(self, url: str, prefix: str = PREFIX) -> tuple[Store, dict[str, str]]:
         """Return the member's store and the guards' keys in it. This needs no quorum."""
-        end = PREFIX[:-1] + chr(ord(PREFIX[-1]) + 1)
-        response = self._call(url, "kv/range", key=_encoded(PREFIX), range_end=_encoded(end), serializable=True)
+        end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
+        response = self._call(url, "kv/range", key=_encoded(prefix), range_end=_encoded(end), serializable=True)
         header = response["header"]
         keys = {_decoded(entry["key"]): _decoded(entry.get("value", "")) for entry in response.get("kvs", ())}
         return Store(f"{int(header['cluster_id']):x}", int(header["revision"])), keys
+
+    def status(self, url: str) -> Status:
+        response = self._call(url, "maintenance/status")
+        return Status(bool(int(response.get("leader", 0))), int(response["dbSize"]))
 
     def put(self, url: str, key: str, value: str = "") -> None:
         self._call(url, "kv/put", key=_encoded(key), value=_encoded(value))

@@ -305,5 +305,5 @@ async def test_an_older_server_proxies_new_kinds_to_a_running_peer(etcd_url, tmp
             path = resources.LEASES.path("kube-system", lease["metadata"]["name"])
             await api.call("PATCH", path, {"spec": {"renewTime": "2020-01-01T00:00:00.000000Z"}}, MERGE)
             assert (await api.call("GET", RULES))[0] == 404
-            await IdentityLease(registry, "127.0.0.1", api.server.port).sync()
+            await IdentityLease(registry, api.server.backend, "127.0.0.1", api.server.port).sync()
             assert (await api.call("GET", path))[0] == 404

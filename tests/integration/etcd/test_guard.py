@@ -5,14 +5,18 @@ import dataclasses
 import shutil
 import subprocess
 
+import msgspec
 import pytest
 
 from cluster import settings
 from cluster.clock import utc_now
+from cluster.host_reports.configuration import PATH, Configuration
+from cluster.host_reports.records import MEMBER_PREFIX, HostReport, MemberReport, MemberState
 from cluster.snapshots.guard import layout
 from cluster.snapshots.guard.gateway import Gateway, GatewayError
 from cluster.snapshots.guard.guard import Guard
 from cluster.snapshots.guard.host import Host
+from cluster.snapshots.guard.report import MemberReporter
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.phases.issue_certificates import issue_certificates
 from tests.integration.conftest import etcd_program
@@ -99,3 +103,29 @@ def test_hosts_that_have_all_booted_do_not_vouch_for_each_other(machines):
 
     booted[0].reboot(waits_for_all=False)
     assert booted[0].tick()
+
+
+def test_a_guard_reports_on_all_members_and_writes_only_changes(machines):
+    guard = machines[0].guard
+    reporter = MemberReporter(guard.host, guard.etcd, guard.name, guard.own_url)
+
+    def published():
+        with contextlib.suppress(GatewayError):  # the members elect a leader
+            reporter.publish()
+        store, keys = guard.etcd.read(guard.own_url, MEMBER_PREFIX)
+        return store.revision, {key[-1]: msgspec.json.decode(text, type=MemberReport) for key, text in keys.items()}
+
+    assert published()[1] == {}, "a federation's host has no settings for reports"
+    guard.host.path(PATH).parent.mkdir(parents=True)
+    guard.host.path(PATH).write_bytes(msgspec.json.encode(Configuration(False, {"m": "10.0.0.1"}, 1000, 15)))
+    guard.etcd.put(guard.own_url, f"{MEMBER_PREFIX}z", "{}")
+    healthy = dict.fromkeys("abc", MemberState.HEALTHY)
+    eventually(lambda: published()[1]["a"].members == healthy, "all members have a leader")
+    revision, reports = published()
+    assert list(reports) == ["a"]
+    assert (reports["a"].is_almost_full, reports["a"].masters) == (True, {"m": "10.0.0.1"})
+    assert isinstance(reports["a"].host, HostReport)
+    assert published()[0] == revision
+
+    machines[2].power_off()
+    eventually(lambda: published()[1]["a"].members == healthy | {"c": MemberState.STOPPED}, "it reports c")

@@ -1,11 +1,15 @@
 ---
-# Install the timer with which the host takes part in the maintenance window. Without a window, its files are removed.
+# Install the settings of the host's reports, and the timer with which it takes part in the maintenance window. Without
+# a window, the timer's files are removed.
 
 maintenance_declaration:
   role: maintenance
-  files: "{{ maintenance_files if hanse_settings.maintenance_window is defined else [] }}"
+  files: "{{ (maintenance_files if hanse_settings.maintenance_window is defined else []) + maintenance_report_files }}"
   units: "{{ maintenance_units if hanse_settings.maintenance_window is defined else [] }}"
 
+maintenance_report_files:
+  - path: /etc/kubernetes/host-report.json
+    content: "{{ lookup('hanse_template', 'host-report.json.j2') }}"
 maintenance_files:
   - path: /etc/kubernetes/maintenance.json
     content: "{{ lookup('hanse_template', 'maintenance.json.j2') }}"
