@@ -63,6 +63,7 @@ from cluster.kubelet.resources.resize_admission import PodResizes
 from cluster.kubelet.runtime.events import RuntimeWatch
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 from cluster.kubelet.server.pod_resources import PodResourcesServer
+from cluster.kubelet.volumes.full_claims import FullClaims
 from cluster.kubelet.volumes.image_volumes import image_references
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.manager import Volumes
@@ -161,7 +162,9 @@ class Kubelet:
         inventory = self.local_volumes.inventory
         self._volume_watch = watch = watch_volumes(settings, runtime, self.local_volumes, self.node.volumes)
         self.node.volume_refusal = watch.refusal
-        self.registration.volume_problems = VolumeReport([inventory.problems, watch.problems], inventory.claims).collect
+        self._full_claims = FullClaims(lambda: [each.pod for each in self.workers.values()], self.node.volumes.of_pod)
+        sources = [inventory.problems, watch.problems, self._full_claims.problems]
+        self.registration.volume_problems = VolumeReport(sources, inventory.claims).collect
         self.registration.devices = self.devices.capacity
         self.devices.on_health_change = self.node.claims.on_health_change = self._wake_pods
         self._images = ImageCollector(runtime, settings)
@@ -219,6 +222,7 @@ class Kubelet:
                 ("volume inventory", self.local_volumes.keep_inventory),
                 ("Btrfs volumes", self.local_volumes.btrfs.run),
                 ("volume sizes", self._volume_watch.run),
+                ("usage of CSI volumes", self._full_claims.run),
             ):
                 tasks.create_task(restart_on_error(name, loop), name=name)
             tasks.create_task(self.node.statuses.run(), name="pod statuses")

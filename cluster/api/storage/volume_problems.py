@@ -1,7 +1,7 @@
 """
-The problems of a node's local volumes, which its kubelet reports in an annotation of the Node. Pure.
+The problems of a node's volumes, which its kubelet reports in an annotation of the Node. Pure.
 
-`provision status` and the Events of the claims are derived from that annotation.
+The cluster's problems and the Events of the claims are derived from that annotation.
 """
 
 from collections.abc import Iterable
@@ -15,6 +15,7 @@ from cluster.machinery.objects import Object, annotations_of
 ANNOTATION = f"{LOCAL_PROVISIONER}/problems"
 MAX_PROBLEMS, _MAX_MESSAGE_LENGTH = 50, 600
 """More would make the Node large."""
+NEARLY_FULL = 0.85
 
 
 class Reason(StrEnum):
@@ -35,19 +36,22 @@ class Reason(StrEnum):
 _REMEDIES: dict[str, str] = {
     Reason.DISK_MISSING: "Check with `lsblk` and `findmnt` on the host whether a disk is not mounted, and mount it. "
     "The Pods then start by themselves. Do not delete the claims, because their files may be intact.",
-    Reason.DISK_FAILING: "Look for the cause in `journalctl -k` on the host. Drain the node, repair the disk or its "
-    "file system, and reboot the host. Do not delete the claims, because their files may be intact.",
-    Reason.VOLUME_HIDDEN: "Do not delete the claim, because its files are intact. Drain the node and unmount the disk. "
-    "Then copy the volume to that disk or move it to another node, and mount the disk again.",
+    Reason.DISK_FAILING: "Look for the cause in `journalctl -k` on the host. Repair the disk or its file system, and "
+    "reboot the host. Do not drain the node, because Pods cannot leave it without their files. Do not delete the "
+    "claims, because their files may be intact.",
+    Reason.VOLUME_HIDDEN: "Do not delete the claim, because its files are intact. Copy the volumes to the new disk, as "
+    "docs/operate/lost-volumes.md describes. All Pods with local volumes on that node are down while you do that.",
     Reason.VOLUME_MISSING: "Check with `lsblk` and `findmnt` on the host whether the right disk is mounted. Do not "
     "delete the claim while its files may be on another disk.",
     Reason.FILES_DAMAGED: "Keep the claim's older backups, and copy these files from one of them. Check the disk.",
-    Reason.OVER_SIZE: "Raise the claim's spec.resources.requests.storage, or remove files that it does not need.",
-    Reason.VOLUME_FILLING_UP: "Raise the claim's spec.resources.requests.storage, or remove files that it does not "
-    "need.",
+    **dict.fromkeys(
+        (Reason.OVER_SIZE, Reason.VOLUME_FILLING_UP),
+        "Remove files that the claim does not need, or raise its spec.resources.requests.storage, also in its manifest "
+        "or chart.",
+    ),
     Reason.IMAGE_FILLING_UP: "Enlarge the disk, move a claim to another node, or delete VolumeSnapshots that you do "
     "not need.",
-    Reason.DISK_FILLING_UP: "Enlarge the disk, or move a claim to another node.",
+    Reason.DISK_FILLING_UP: "Enlarge the disk, or move a claim to another node with `provision nodes move-volume`.",
     Reason.VOLUME_UNKNOWN: "Look at its files. To use them, create a PersistentVolume of type local with their path. "
     "Hanse never deletes them by itself.",
 }
@@ -64,10 +68,12 @@ class VolumeProblem(msgspec.Struct, frozen=True, omit_defaults=True):
     """Whether an application is affected now. That makes the cluster unhealthy."""
     claim: str = ""
     """NAMESPACE/NAME. The kubelet's report fills it in."""
+    used: int = 0
+    """The bytes in a volume that is too small."""
 
     @property
     def remedy(self) -> str:
-        """A step that loses nothing."""
+        """Steps that lose no data, and stop no Pod without saying so."""
         return _REMEDIES.get(self.reason, "")
 
     @property

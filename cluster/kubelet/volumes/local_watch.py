@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_SUBVOLUME
-from cluster.api.storage.volume_problems import Reason, VolumeProblem
+from cluster.api.storage.volume_problems import NEARLY_FULL, Reason, VolumeProblem
 from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.btrfs.store import Missing
@@ -31,7 +31,7 @@ CHECK_SECONDS, IDLE_SECONDS = 1.0, 10.0
 _ACTIVE_SECONDS, QUIET_SECONDS = 2.0, 60.0
 """How often a volume is measured while its file system fills or empties, and otherwise."""
 _LOOK_AHEAD_SECONDS, _WRITEBACK_SECONDS = 10.0, 40.0
-_NEARLY_FULL, _FULL_BYTES = 0.85, 256 * 1024
+_FULL_BYTES = 256 * 1024
 _MIB = 2**20
 
 
@@ -184,7 +184,7 @@ class LocalWatch:
     def _volume_problems(self) -> Iterator[VolumeProblem]:
         for name, found in self._found.items():
             if hold := self._holds.get(name):
-                yield VolumeProblem(Reason.OVER_SIZE, hold.message, name, is_critical=True)
+                yield VolumeProblem(Reason.OVER_SIZE, hold.message, name, is_critical=True, used=found.used)
             elif found.problem is not None:
                 yield found.problem
 
@@ -214,11 +214,11 @@ def _problem(name: str, used: int, size: int, *, is_enforced: bool, is_full: boo
     is_over = _is_over(used, size)
     reason = Reason.OVER_SIZE if is_over else Reason.VOLUME_FILLING_UP
     if is_full:
-        cause = "" if used >= size * _NEARLY_FULL else ", and metadata and overwritten data take the rest"
-        return VolumeProblem(reason, f"{text}{cause}, so writes to it fail", name, is_critical=True)
+        cause = "" if used >= size * NEARLY_FULL else ", and metadata and overwritten data take the rest"
+        return VolumeProblem(reason, f"{text}{cause}, so writes to it fail", name, is_critical=True, used=used)
     if is_over and not is_enforced:
-        return VolumeProblem(reason, f"{text}, and can grow only while no other claim needs the space", name)
-    return VolumeProblem(reason, text, name) if used >= size * _NEARLY_FULL else None
+        return VolumeProblem(reason, f"{text}, and can grow only while no other claim needs the space", name, used=used)
+    return VolumeProblem(reason, text, name, used=used) if used >= size * NEARLY_FULL else None
 
 
 def _mounted_image(image: Path) -> str | None:

@@ -1,4 +1,4 @@
-"""Collect the problems of this node's local volumes, for the Node's annotation and for the alerts."""
+"""Collect the problems of this node's volumes, for the Node's annotation and for a metric."""
 
 from collections.abc import Callable, Iterable, Mapping
 
@@ -27,7 +27,7 @@ class VolumeReport:
         """Return the current problems, and update the metric."""
         claims = self._claims()
         problems = most_urgent_first(
-            msgspec.structs.replace(problem, claim=claims.get(problem.volume, ""))
+            msgspec.structs.replace(problem, claim=problem.claim or claims.get(problem.volume, ""))
             for source in self._sources
             for problem in source()
         )

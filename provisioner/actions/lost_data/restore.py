@@ -18,7 +18,7 @@ from cluster.wording import printable
 from inventory.model import Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
-from provisioner.actions.lost_data.plan import LABEL, claims_of, plan_restores, unmark_command
+from cluster.data.backups.lost_claims import LABEL, claims_of, plan_restores, unmark_command
 from provisioner.errors import ProvisionError
 from provisioner.operations.drain import force_delete_pods
 from provisioner.operations.node_replicas import promotion_advice

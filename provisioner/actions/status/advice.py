@@ -20,7 +20,7 @@ from cluster.snapshots.guard.layout import WAITING
 from cluster.version import is_too_old
 from cluster.wording import are
 from inventory.model import Provider, Role
-from provisioner.actions.lost_data.plan import unmark_command
+from cluster.data.backups.lost_claims import unmark_command
 from provisioner.actions.status.model import ClusterStatus, HostStatus, ReplicatedClaim
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState

@@ -10,7 +10,7 @@ from cluster.pki import vouching
 from cluster.wording import printable
 from provisioner.actions.lost_data.find import find_losses
 from provisioner.actions.lost_data.locations import Location
-from provisioner.actions.lost_data.plan import claims_of, plan_restores
+from cluster.data.backups.lost_claims import claims_of, plan_restores
 from provisioner.actions.lost_data.restore import list_if_served, unfinished_restores
 from provisioner.actions.status.model import LostClaim
 from provisioner.run import Run

@@ -17,7 +17,7 @@ from cluster.machinery.objects import Key
 from cluster.pki import vouching
 from provisioner.actions.lost_data.find import _LIST_MISSING, find_losses
 from provisioner.actions.lost_data.locations import locations
-from provisioner.actions.lost_data.plan import plan_restores
+from cluster.data.backups.lost_claims import plan_restores
 from provisioner.actions.status.advice import advise
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
 from provisioner.actions.status.model import ClusterStatus
