@@ -13,12 +13,17 @@ from cluster.apiserver.web_pages.static_pages import cluster_pages
 
 UI = Path(static_pages.__file__).with_name("ui")
 BASE = UI.with_name("base")
-MAX_BYTES = 110_000
+MAX_BYTES = 125_000
 """The maximum transfer size of the complete page."""
 
 
 def words(language: str) -> dict[str, str]:
-    text = (UI / f"messages.{language}.js").read_text()
+    shared = words_in(BASE / "problem_words.js") if language == "en" else {}
+    return words_in(UI / f"messages.{language}.js") | shared
+
+
+def words_in(file: Path) -> dict[str, str]:
+    text = file.read_text()
     texts: dict[str, str] = json.loads(re.sub(r",\s*}", "}", text.removeprefix("export default ").rstrip().rstrip(";")))
     assert len(texts) == text.count('": "')  # no duplicate keys
     return texts

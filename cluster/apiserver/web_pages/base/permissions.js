@@ -22,12 +22,22 @@ export class Rights {
     return this.#ask({ nonResourceAttributes: { verb: "get", path } });
   }
 
-  #ask(spec) {
-    const key = JSON.stringify(spec);
+  /** Resolve to whether the server has an API group. */
+  async isServed(group) {
+    const { groups = [] } = await this.#kept("groups", () => this.api.request("/apis"));
+    return groups.some(({ name }) => name === group);
+  }
+
+  async #ask(spec) {
+    const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectAccessReview", spec };
+    const review = await this.#kept(JSON.stringify(spec), () => this.api.request(REVIEWS, { method: "POST", body }));
+    return Boolean(review.status?.allowed);
+  }
+
+  #kept(key, request) {
     const known = this.#known.get(key);
     if (known && known.until > Date.now()) return known.answer;
-    const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectAccessReview", spec };
-    const answer = this.api.request(REVIEWS, { method: "POST", body }).then((review) => Boolean(review.status?.allowed));
+    const answer = request();
     this.#known.set(key, { answer, until: Date.now() + KEPT });
     answer.catch(() => this.#known.delete(key));
     return answer;

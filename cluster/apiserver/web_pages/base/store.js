@@ -23,7 +23,8 @@ export class Store {
 
   /**
    * List and watch a kind until `api` is closed, if `rights` allow it. `where`: `{namespace, selector}`. `changed` is called
-   * when the store's `state` changes, and when its list is complete.
+   * when the store's `state` changes, and when its list is complete. A kind that `isOptional` has no objects until it is
+   * installed.
    */
   async follow(api, rights, kind, { namespace = "", selector = "" }, changed) {
     const state = (word, detail = "") => {
@@ -33,13 +34,19 @@ export class Store {
     };
     while (!api.closed) {
       try {
-        if (await rights.may("list", kind, { namespace })) break;
-        state("forbidden");
+        if (kind.isOptional && !(await rights.isServed(kind.group))) {
+          this.whole = true;
+          state("live");
+        } else if (await rights.may("list", kind, { namespace })) {
+          break;
+        } else {
+          state("forbidden");
+        }
       } catch (fault) {
         if (fault.code === undefined) throw fault;
         state("waiting", fault.message);
       }
-      await new Promise((done) => setTimeout(done, this.state === "forbidden" ? RETRY_FORBIDDEN : RETRY_REVIEW));
+      await new Promise((done) => setTimeout(done, this.state === "waiting" ? RETRY_REVIEW : RETRY_FORBIDDEN));
     }
     await api.follow(path(kind, namespace), {
       begin: () => this.begin(),

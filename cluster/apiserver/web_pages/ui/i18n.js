@@ -4,9 +4,11 @@ import { now } from "./clock.js";
 import { foreign } from "./dom.js";
 import en from "./messages.en.js";
 import zh from "./messages.zh.js";
+import problemWords from "./problem_words.js";
+import { filled, formOf } from "./templates.js";
 
 const KEY = "hanse-ui-language";
-const ALL = { en, zh };
+const ALL = { en: { ...en, ...problemWords }, zh };
 export const LANGUAGES = { en: "English", zh: "中文" };
 
 function usual() {
@@ -24,14 +26,14 @@ export function speak(chosen) {
   document.documentElement.lang = language === "zh" ? "zh-Hans" : "en";
 }
 
-/** Return a message with its `{names}` filled in. In `one thing|{n} things`, the first form is used when `n` is 1. */
+/** Return a message with its `{names}` filled in. */
 export function t(key, given = {}) {
-  return template(key, given).replace(/\{(\w+)\}/g, (whole, name) => String(given[name] ?? whole));
+  return filled(message(key), given);
 }
 
 /** Like `t`, but return child nodes, with the parameters isolated from the surrounding text. */
 export function phrase(key, given = {}) {
-  return template(key, given)
+  return formOf(message(key), given)
     .split(/(\{\w+\})/)
     .map((part) => {
       const name = /^\{(\w+)\}$/.exec(part)?.[1];
@@ -41,11 +43,9 @@ export function phrase(key, given = {}) {
     });
 }
 
-function template(key, given) {
-  const message = ALL[language][key] ?? en[key];
-  if (message === undefined) throw new Error(`no message for ${key}`);
-  const forms = message.split("|");
-  return forms.length > 1 && Number(given.n) !== 1 ? forms[1] : forms[0];
+function message(key) {
+  if (!Object.hasOwn(ALL[language], key)) throw new Error(`no message for ${key}`);
+  return ALL[language][key];
 }
 
 export function number(value) {

@@ -5,20 +5,10 @@ import { quantity } from "./quantities.js";
 const ROOT = "/apis/metrics.k8s.io/v1beta1";
 const GROUP = { group: "metrics.k8s.io", namespaced: true };
 
-let isServed; // whether the cluster serves the metrics API; checked once
-
-function served(api) {
-  isServed ??= api.request("/apis").then((discovery) => (discovery.groups ?? []).some((group) => group.name === GROUP.group));
-  return isServed;
-}
-
 /** Return `{pods, nodes}`: Maps from namespace/name and name to `{cpu, memory, containers}`, or null without metrics. */
 export async function usageOf(api, rights, scope) {
   try {
-    if (!(await served(api))) {
-      isServed = undefined;
-      return null;
-    }
+    if (!(await rights.isServed(GROUP.group))) return null;
     const [pods, nodes] = await Promise.all([
       list(api, rights, { ...GROUP, plural: "pods" }, scope, scope ? `${ROOT}/namespaces/${encodeURIComponent(scope)}/pods` : `${ROOT}/pods`),
       list(api, rights, { ...GROUP, plural: "nodes", namespaced: false }, "", `${ROOT}/nodes`),
@@ -29,7 +19,6 @@ export async function usageOf(api, rights, scope) {
     };
   } catch (error) {
     if (error.code === undefined) throw error;
-    isServed = undefined;
     return null; // metrics are unavailable: render the page without them
   }
 }

@@ -1,0 +1,22 @@
+export default {
+  "problems.some": "{n} problem needs attention|{n} problems need attention",
+  "problems.none": "No problems found",
+  "problems.noneVisible": "No problems in what you may view",
+  "problems.unknown": "Problems are unknown",
+  "problems.loading": "Reading the problems …",
+  "problems.critical": "Critical",
+  "problems.warning": "Warning",
+  "problems.info": "Note",
+  "problems.acknowledged": "Acknowledged until {day}",
+  "problems.causedBy": "Caused by {object}",
+  "problems.dependants": "It causes this problem|It causes these {n} problems",
+
+  "doubt.connection": "The list cannot be read from the API server, so it may be out of date.",
+  "doubt.never": "The controller manager has not checked for problems yet.",
+  "doubt.stale": "The controller manager last checked for problems at {time}. Find out whether it is running.",
+  "doubt.unchecked": "These checks could not run: {checks}.",
+  "doubt.noNamespace": "The namespace {namespace} does not exist.",
+  "doubt.namespace": "You do not have permission to view the problems of the namespace {namespace}.",
+  "doubt.namespaces": "You do not have permission to view the problems of all namespaces. Select a namespace.",
+  "doubt.cluster": "You do not have permission to view problems outside namespaces, such as those of nodes and the control plane.",
+};
