@@ -10,6 +10,7 @@ from aiohttp import web
 from cluster.api import protobuf_encoding, resources
 from cluster.apiserver.encoding import compression, indentation
 from cluster.apiserver.limits import threads
+from cluster.machinery import causes
 from cluster.machinery.decode import PROTOBUF
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
@@ -158,7 +159,9 @@ def json(obj: Object, status: int = 200) -> web.Response:
 
 
 def error(fault: ApiError) -> web.Response:
-    headers = {"Retry-After": str(fault.retry_after)} if fault.retry_after is not None else None
+    headers = {"Retry-After": str(fault.retry_after)} if fault.retry_after is not None else {}
+    if fault.cause is not None:
+        headers[causes.HEADER] = fault.cause.encode()
     return body(orjson.dumps(fault.status), status=fault.http_code, headers=headers)
 
 

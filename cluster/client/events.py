@@ -18,8 +18,9 @@ from cluster.client.controller import is_being_emptied
 from cluster.client.metrics import Counter
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
+from cluster.machinery.causes import ANNOTATION, Cause
 from cluster.machinery.memo import KIB, MIB, Memo, size_of
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.shares.limits import QUEUED_EVENTS
@@ -100,7 +101,8 @@ class Correlator:
         involved = event["involvedObject"]
         object_key = tuple(str(involved.get(k) or "") for k in ("kind", "namespace", "name", "uid", "fieldPath"))
         source = (event["source"]["component"], event["source"].get("host", ""))
-        similar_key = (*source, *object_key, event["type"], event["reason"])
+        cause = annotations_of(event).get(ANNOTATION, "")
+        similar_key = (*source, *object_key, event["type"], event["reason"], cause)
         similar = self._similar.get(similar_key) or _Similar()
         if now - similar.last > AGGREGATE_INTERVAL:
             similar.messages.clear()
@@ -115,7 +117,8 @@ class Correlator:
             key = (*similar_key, "combined")
         size = size_of(key)  # the other keys are a part of it
         self._similar.put(similar_key, similar, size + size_of(*similar.messages) + KIB)
-        bucket_key = (*source, *object_key, event["type"])
+        # Each kind of cause has its own allowance, so that a failing readiness probe does not hide the liveness probe.
+        bucket_key = (*source, *object_key, event["type"], cause.partition(" ")[0])
         bucket = self._buckets.use(bucket_key) or self._buckets.put(bucket_key, _TokenBucket(at=now), size + 100)
         if not bucket.take(now):
             return None
@@ -141,7 +144,15 @@ class EventRecorder:
         self._last_suffix = 0
 
     def record(
-        self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
+        self,
+        obj: Object,
+        event_type: str,
+        reason: str,
+        message: str,
+        *,
+        action: str = "",
+        field_path: str = "",
+        cause: Cause | None = None,
     ) -> None:
         """Queue an Event. `event_type` is Normal or Warning; `obj` needs kind and apiVersion, as from an informer."""
         involved = reference_to(obj)
@@ -155,6 +166,7 @@ class EventRecorder:
             "metadata": {
                 "name": f"{involved.get('name', '')}.{self._last_suffix:x}",
                 "namespace": involved.get("namespace") or "default",
+                **({"annotations": {ANNOTATION: cause.encode()}} if cause else {}),
             },
             "involvedObject": involved,
             "reason": reason,

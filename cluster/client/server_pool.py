@@ -30,6 +30,7 @@ from cluster.client.host_lookup import NameLookup
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_kubeconfig
 from cluster.client.pacing import Pacer
 from cluster.client.servers_file import ServersFile
+from cluster.machinery import causes
 from cluster.machinery.kubeconfig.credentials import Credentials, CredentialsError
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable, from_status
 from cluster.net.connection_errors import why
@@ -452,7 +453,8 @@ class ServerPool:
             # A failed health check lists dozens of passed checks, which would push the failed ones out of the message.
             lines = (line for line in content[:16384].split(b"\n") if not line.startswith(b"[+]"))
             answered = b"\n".join(lines)[:1024].decode("utf-8", "replace")
-        return from_status(answered, response.status)
+        cause = causes.decode_cause(response.headers.get(causes.HEADER, ""))
+        return from_status(answered, response.status).because(cause)
 
     def pass_over(self) -> None:
         """Switch to the next server, if there is one. For callers that timed out waiting for the current server."""

@@ -35,7 +35,7 @@ class PodWriter:
             created = await self._client.create(resources.PODS, pod)
         except ApiError as error:
             if not is_being_emptied(error):
-                self._events.record(owner, "Warning", "FailedCreate", f"Error creating: {error}")
+                self._events.record(owner, "Warning", "FailedCreate", f"Error creating: {error}", cause=error.cause)
             raise
         self._written.wrote(owner["metadata"]["uid"], self._pods, created)
         self._events.record(owner, "Normal", "SuccessfulCreate", f"Created pod: {created['metadata']['name']}")

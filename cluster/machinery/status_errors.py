@@ -6,8 +6,9 @@ both sides. Messages match upstream exactly, because users search for them. Sour
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 
 CAUSE_LIMIT = 256
@@ -21,6 +22,8 @@ class ApiError(Exception):
 
     code: ClassVar[int] = 500
     reason: ClassVar[str] = "InternalError"
+    cause: Cause | None = None
+    """Why admission has rejected the request. It is sent in a header, so that the Status stays as upstream's."""
 
     def __init__(
         self,
@@ -38,6 +41,10 @@ class ApiError(Exception):
         """The Retry-After header in seconds, or None for no header."""
         self.http_code = code if code is not None else self.code
         self.status_reason = reason if reason is not None else self.reason
+
+    def because(self, cause: Cause | None) -> Self:
+        self.cause = cause
+        return self
 
     @property
     def status(self) -> Object:

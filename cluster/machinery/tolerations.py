@@ -12,6 +12,11 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 """The taint with which an operator confirms that a node is switched off."""
 
 
+def is_condition_taint(taint: Object) -> bool:
+    """Return whether the taint stands for a passing state of its node: cordoned, not ready or under pressure."""
+    return str(taint["key"]).startswith("node.kubernetes.io/")
+
+
 def tolerates(toleration: Object, taint: Object) -> bool:
     """Return whether the toleration matches the taint. An empty key or effect matches all."""
     if toleration.get("effect") and toleration["effect"] != taint.get("effect"):

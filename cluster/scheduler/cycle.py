@@ -12,11 +12,13 @@ from dataclasses import dataclass
 
 import orjson
 
+from cluster.machinery.causes import Cause
 from cluster.machinery.memo import KIB, MIB, Memo
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.devices.allocator import CannotAllocate
 from cluster.scheduler.devices.dynamic_resources import DynamicResources
 from cluster.scheduler.equivalence import EquivalenceClass
+from cluster.scheduler.obstacles import obstacle_among
 from cluster.scheduler.plugins.affinity_and_spread import Rules
 from cluster.scheduler.plugins.claims import Claims, Unmet
 from cluster.scheduler.plugins.default_selector import DefaultSelectors
@@ -151,6 +153,16 @@ class Cycle:
         except Unschedulable as why:
             return Rejection(min(why.plugins), (why.reason,), True)
         return self._class_of(pod).refusal_now(pod, node_name, veto)
+
+    def obstacle(self, pod: PodInfo, failure: Unschedulable) -> Cause:
+        """Return what keeps the Pod from being scheduled. Call after `choose` has failed."""
+        if "DynamicResources" in failure.plugins:
+            return Cause("Devices")
+        if failure.reason or not failure.node_count:
+            return Cause("UnboundClaim" if "VolumeBinding" in failure.plugins else "Unschedulable")
+        equivalence, veto = self._class_of(pod), self._veto_of(pod)
+        reach = self._volumes.reach(pod) if veto is not None and self._volumes is not None else lambda _: True
+        return obstacle_among(pod, self._state.ready.values(), reach, lambda node: equivalence.what_if(pod, node, veto))
 
     def ineligible_to_preempt(self, pod: PodInfo) -> str:
         """Return why the Pod may not preempt others, or "" if it may. Call after `choose` has failed."""

@@ -282,7 +282,7 @@ class Scheduler:
 
     def _unschedulable(self, queued: QueuedPod, name: str, failure: Unschedulable) -> None:
         pod = queued.info
-        message = str(failure)
+        message, cause = str(failure), self._cycles[name].obstacle(pod, failure)
         nominated: str | None = None
         """None leaves the nomination unchanged."""
         if not failure.node_count:
@@ -303,7 +303,7 @@ class Scheduler:
                 message += f" {claims}, preemption: {text}" if text else f" {claims}"
         if nominated == "":
             self.state.forget_nomination(pod.uid)
-        self._events[name].record(pod.pod, "Warning", "FailedScheduling", message, action="Scheduling")
+        self._events[name].record(pod.pod, "Warning", "FailedScheduling", message, action="Scheduling", cause=cause)
         patch = not_scheduled(pod.pod, message, nominated)
         if patch is not None:
             self._start(self._status.report(pod, patch))

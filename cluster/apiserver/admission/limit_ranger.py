@@ -6,7 +6,8 @@ from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.authorization.rbac import aggregate
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
-from cluster.machinery.objects import Object
+from cluster.machinery.causes import Cause
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.quantity import Quantity
 
 LIMIT_RANGES = resources.named("limitranges")
@@ -47,7 +48,7 @@ class LimitRanger(Plugin):
                 else:
                     errors.extend(_claim_errors(request.obj, item))
             if errors:
-                raise refuse(request, aggregate(errors))
+                raise refuse(request, aggregate(errors)).because(Cause("LimitRange", name_of(limit_range)))
 
     def _limit_ranges(self, namespace: str) -> list[Object]:
         return sorted(self.reader.list(LIMIT_RANGES, namespace), key=lambda r: str(r["metadata"]["name"]))

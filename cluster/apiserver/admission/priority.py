@@ -3,6 +3,7 @@
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 
 PRIORITY_CLASSES = resources.named("priorityclasses.scheduling.k8s.io")
@@ -30,7 +31,9 @@ class Priority(Plugin):
             if chosen is None:
                 chosen = await self.reader.get_current(PRIORITY_CLASSES, "", name)
             if chosen is None:
-                raise refuse(request, f"no PriorityClass with name {name} was found")
+                raise refuse(request, f"no PriorityClass with name {name} was found").because(
+                    Cause("MissingPriorityClass", name)
+                )
         else:
             chosen = self._default()
             if chosen is not None:

@@ -3,6 +3,7 @@
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, AdmissionRequest, refuse
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import ApiError
 
@@ -48,7 +49,9 @@ class RuntimeClass(Plugin):
         if runtime_class is None:
             runtime_class = await self.reader.get_current(RUNTIME_CLASSES, "", name)
         if runtime_class is None:
-            raise refuse(request, f'pod rejected: RuntimeClass "{name}" not found')
+            raise refuse(request, f'pod rejected: RuntimeClass "{name}" not found').because(
+                Cause("MissingRuntimeClass", name)
+            )
         return runtime_class
 
     def _set_scheduling(self, request: AdmissionRequest, spec: Object, scheduling: Object) -> None:

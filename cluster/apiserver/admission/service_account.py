@@ -8,6 +8,7 @@ from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.machinery import names
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105
@@ -79,7 +80,7 @@ class ServiceAccount(Plugin):
             account = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
         if account is None:
             message = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
-            raise refuse(request, message)
+            raise refuse(request, message).because(Cause("MissingServiceAccount", name))
         return account
 
 

@@ -16,6 +16,7 @@ from cluster.apiserver.webhooks.admission_review import AdmissionResponse, BadRe
 from cluster.apiserver.webhooks.client import CallError, WebhookClient
 from cluster.apiserver.webhooks.hooks import Hook
 from cluster.apiserver.webhooks.versions import Versions
+from cluster.machinery.causes import Cause
 from cluster.machinery.status_errors import InternalError
 
 log = logging.getLogger(__name__)
@@ -114,7 +115,7 @@ class WebhookCaller:
                 log.warning("failed calling webhook, failing closed %s: %s: %s", hook.name, step, error)
                 raise InternalError(
                     f'Internal error occurred: failed calling webhook "{hook.name}": {step}: {error}'
-                ) from None
+                ).because(Cause("WebhookDown", hook.name)) from None
             self._counts.failed_open(hook.name, self._webhook_type)
             log.warning("failed calling webhook, failing open %s: %s: %s", hook.name, step, error)
             form = "mutating" if self._mutating else "validating"
@@ -128,7 +129,7 @@ class WebhookCaller:
         if not response.allowed:
             rejection = admission_review.rejection(hook.name, response.status)
             self._counts.rejected(hook.name, self._webhook_type, operation, metrics.NO_ERROR, rejection.http_code)
-            raise rejection
+            raise rejection.because(Cause("WebhookDenied", hook.name))
         return response
 
     async def _send_review(

@@ -226,7 +226,9 @@ class CronJobController:
                 return
         except ApiError as error:
             if not is_being_emptied(error):
-                self._events.record(cron_job, "Warning", "FailedCreate", f"Error creating job: {error}")
+                self._events.record(
+                    cron_job, "Warning", "FailedCreate", f"Error creating job: {error}", cause=error.cause
+                )
             raise
         else:
             self._written.wrote(cron_job["metadata"]["uid"], self._jobs, job)

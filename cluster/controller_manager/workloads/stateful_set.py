@@ -223,7 +223,9 @@ class StatefulSetController:
         if error is None:
             self._events.record(stateful_set, "Normal", f"Successful{verb}", f"{action} successful")
         else:
-            self._events.record(stateful_set, "Warning", f"Failed{verb}", f"{action} failed error: {error}")
+            self._events.record(
+                stateful_set, "Warning", f"Failed{verb}", f"{action} failed error: {error}", cause=error.cause
+            )
 
     # --- claims --------------------------------------------------------------------------------------------
 
@@ -244,7 +246,7 @@ class StatefulSetController:
                 if not is_being_emptied(error):
                     action = f"Create Claim {claim['metadata']['name']} for Pod {name} in StatefulSet"
                     failure = f"{action} {stateful_set['metadata']['name']} failed error: {error}"
-                    self._events.record(stateful_set, "Warning", "FailedCreate", failure)
+                    self._events.record(stateful_set, "Warning", "FailedCreate", failure, cause=error.cause)
                 message = f"failed to create PVC {claim['metadata']['name']}: {error}"
                 raise type(error)(message, details=error.details, code=error.http_code) from error.__cause__
             self._written.wrote(stateful_set["metadata"]["uid"], self._claims, created)

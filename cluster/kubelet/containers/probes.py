@@ -14,6 +14,7 @@ from cluster.kubelet.containers.probe_metrics import ProbeCounts
 from cluster.kubelet.pods.accessors import PodContainer, all_containers
 from cluster.kubelet.pods.plan import Observation, ProbeResults
 from cluster.kubelet.runtime.interface import Container, ContainerState
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
@@ -21,8 +22,8 @@ log = logging.getLogger(__name__)
 ATTEMPTS = 3
 """How often a probe that gives no result is tried in one period. Source: upstream maxProbeRetries."""
 
-Recorder = Callable[[str, str, str, str], None]
-"""(container name, type, reason, message)."""
+Recorder = Callable[[str, str, str, str, Cause | None], None]
+"""(container name, type, reason, message, cause)."""
 
 
 def has_probes(container: Object) -> bool:
@@ -177,13 +178,15 @@ class PodProbes:
             except HandlerErrored as error:
                 message = f"{kind} probe errored and resulted in {error.state} state: {error}"
             except HandlerFailed as failure:
-                self._record(item.name, "Warning", "Unhealthy", f"{kind} probe failed: {failure}")
+                self._record(
+                    item.name, "Warning", "Unhealthy", f"{kind} probe failed: {failure}", Cause(f"{kind}Probe")
+                )
                 return False
             else:
                 if warning:
-                    self._record(item.name, "Warning", "ProbeWarning", f"{kind} probe warning: {warning}")
+                    self._record(item.name, "Warning", "ProbeWarning", f"{kind} probe warning: {warning}", None)
                 return True
-        self._record(item.name, "Warning", "Unhealthy", message)
+        self._record(item.name, "Warning", "Unhealthy", message, None)
         return None
 
 

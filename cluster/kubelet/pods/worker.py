@@ -39,6 +39,7 @@ from cluster.kubelet.resources.resize import PodResize, ResizeFailed
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerRuntimeError
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object, is_being_deleted
 from cluster.machinery.status_errors import ApiError
 from cluster.waiting import backoff_delay
@@ -179,13 +180,13 @@ class PodWorker:
             self._ending.set()
             self.wake()
 
-    def _record(self, container: str, kind: str, reason: str, message: str) -> None:
+    def _record(self, container: str, kind: str, reason: str, message: str, cause: Cause | None = None) -> None:
         path = ""
         pod_container = find_container(self.pod, container)
         if pod_container is not None:
             field = {"app": "containers", "ephemeral": "ephemeralContainers"}.get(pod_container.kind, "initContainers")
             path = f"spec.{field}{{{container}}}"
-        self.node.recorder.record(self.pod, kind, reason, message, field_path=path)
+        self.node.recorder.record(self.pod, kind, reason, message, field_path=path, cause=cause)
 
     def _event(self, kind: str, reason: str, message: str) -> None:
         self.node.recorder.record(self.pod, kind, reason, message)

@@ -23,6 +23,7 @@ from cluster.kubelet.resources.dynamic_resources import DynamicResources
 from cluster.kubelet.resources.exclusive_resources import ExclusiveResources
 from cluster.kubelet.runtime.interface import ContainerRuntime, DnsConfig, RuntimeStatus
 from cluster.kubelet.volumes.manager import Volumes
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 
 HOST_RESOLV_CONF, RESOLVED_UPSTREAMS = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
@@ -32,7 +33,15 @@ class Recorder(Protocol):
     """The interface of cluster.client.events.EventRecorder."""
 
     def record(
-        self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
+        self,
+        obj: Object,
+        event_type: str,
+        reason: str,
+        message: str,
+        *,
+        action: str = "",
+        field_path: str = "",
+        cause: Cause | None = None,
     ) -> None: ...
 
 
@@ -40,7 +49,15 @@ class NoRecorder:
     """Discards Events on a node without an apiserver."""
 
     def record(
-        self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
+        self,
+        obj: Object,
+        event_type: str,
+        reason: str,
+        message: str,
+        *,
+        action: str = "",
+        field_path: str = "",
+        cause: Cause | None = None,
     ) -> None:
         return
 

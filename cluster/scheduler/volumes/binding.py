@@ -24,7 +24,7 @@ from cluster.scheduler.volumes.pod_claims import PodClaims
 
 _WRONG_NODE = "node(s) didn't match PersistentVolume's node affinity"
 _NO_VOLUME = "node(s) didn't find available persistent volumes to bind"
-_NO_CAPACITY = "node(s) did not have enough free storage"
+NO_CAPACITY = "node(s) did not have enough free storage"
 _VOLUME_MISSING = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
 
 
@@ -132,7 +132,7 @@ class Binding:
         if late.tracks_capacity and not self._supply.capacities.has_capacity(
             class_of_claim(late.claim), late.size, labels
         ):
-            return _NO_CAPACITY
+            return NO_CAPACITY
         return ""
 
 

@@ -18,7 +18,7 @@ from cluster.scheduler.profile import Profile
 from cluster.scheduler.volumes.binding import Binding, Supply
 from cluster.scheduler.volumes.free_volumes import AssumedBinding
 from cluster.scheduler.volumes.limits import Attached, Limits
-from cluster.scheduler.volumes.pod_claims import claims_of
+from cluster.scheduler.volumes.pod_claims import PodClaims, claims_of
 from cluster.scheduler.volumes.restrictions import Restrictions
 from cluster.scheduler.volumes.zones import Zones
 
@@ -62,6 +62,11 @@ class Volumes:
         )
         enabled = (make() for name, make in plugins if name in filters)
         return PodVolumes(tuple(plugin.refusal for plugin in enabled if plugin.matters))
+
+    def reach(self, pod: PodInfo) -> Callable[[NodeInfo], bool]:
+        """Return whether a Node can use the Pod's bound volumes."""
+        binding = Binding(PodClaims(claims_of(pod.pod, self.claim, self.supply.storage_class).bound), self.supply)
+        return lambda node: binding.refusal(node) is None
 
     def scorer(self, pod: PodInfo, profile: Profile) -> Callable[[NodeInfo], int] | None:
         """Return the weighted VolumeBinding score for a Pod, or None if it is the same on all Nodes."""

@@ -10,6 +10,7 @@ from cluster.apiserver.admission.plugin import Plugin, PluginContext, spec_of
 from cluster.apiserver.admission.pod_security.configuration import LEVELS, MODES, Policy, settings_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.data.kinds import MANAGED
+from cluster.machinery.causes import Cause
 from cluster.machinery.field_errors import invalid, invalid_from
 from cluster.machinery.objects import Object
 
@@ -62,7 +63,8 @@ class PodSecurity(Plugin):
         if description := _describe(policy["audit"], pod):
             request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {description}"
         if description := _describe(policy["enforce"], pod):
-            raise refuse(request, f"{REFUSAL} {description}{self._advice(request, pod)}")
+            cause = Cause("PodSecurity", policy["enforce"][0], _needed_level(pod))
+            raise refuse(request, f"{REFUSAL} {description}{self._advice(request, pod)}").because(cause)
         if policy["warn"] != policy["enforce"] and (description := _describe(policy["warn"], pod)):
             request.warnings.append(f"would violate PodSecurity {description}")
 
@@ -98,7 +100,7 @@ class PodSecurity(Plugin):
         """Return the sentences that name the command for the strictest level that admits the Pod."""
         if not self._advises:
             return ""
-        level = PRIVILEGED if _describe(("baseline", "latest"), pod) else "baseline"
+        level = _needed_level(pod)
         where = " at the federation" if self._labels(request.namespace).get(MANAGED) == "true" else ""
         instead = ""
         if request.subresource:
@@ -179,6 +181,10 @@ def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Polic
 
 def _images(spec: Object) -> list[tuple[object, object]]:
     return [(container.get("name"), container.get("image")) for container in containers_of(spec)]
+
+
+def _needed_level(pod: Object) -> str:
+    return PRIVILEGED if _describe(("baseline", "latest"), pod) else "baseline"
 
 
 def _describe(policy: tuple[str, str], pod: Object) -> str:

@@ -6,6 +6,7 @@ from cluster.api import quota
 from cluster.api.quota import Usage
 from cluster.api.quota_scopes import scopes_match
 from cluster.apiserver.requests import CREATE, AdmissionRequest, refuse
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 
@@ -30,7 +31,8 @@ class Demand:
             details = "; ".join(
                 f"{resource_name} for: {','.join(containers)}" for resource_name, containers in sorted(missing.items())
             )
-            raise refuse(request, f"failed quota: {name}: must specify {details}")
+            cause = Cause("QuotaNeedsResources", name, ",".join(sorted(missing)))
+            raise refuse(request, f"failed quota: {name}: must specify {details}").because(cause)
         counted = request.old is not None and scopes_match(existing, self._resource, request.old)
         before = self._before if counted else {}
         # Decreased usage is left to the controller's next recalculation.
@@ -49,7 +51,9 @@ class Demand:
                 ",".join(f"{resource_name}={amounts[resource_name]}" for resource_name in exceeded)
                 for amounts in (charge, used, limits)
             )
-            raise refuse(request, f"exceeded quota: {name}, requested: {requested}, used: {spent}, limited: {limited}")
+            message = f"exceeded quota: {name}, requested: {requested}, used: {spent}, limited: {limited}"
+            amounts = ",".join(f"{resource_name}={amount}" for resource_name, amount in sorted(charge.items()))
+            raise refuse(request, message).because(Cause("Quota", name, amounts))
         return charge
 
 
