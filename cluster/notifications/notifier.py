@@ -11,7 +11,7 @@ import msgspec
 from cluster.api.resources import CONFIG_MAPS
 from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Gauge
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, unix_time
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -57,12 +57,16 @@ class _Schedule:
 
 
 class _Record:
-    """The ConfigMap. A write fails if another leader has changed it."""
+    """
+    The ConfigMap with which the next leader continues.
 
-    def __init__(self, client: ApiClient, stored: Object) -> None:
-        self._client, self._stored = client, stored
+    This leader relies on its own memory, so messages are still sent, and only once, while writes are rejected.
+    """
+
+    def __init__(self, client: ApiClient, key: Key, data: dict[str, str]) -> None:
+        self._client, self._key, self._saved = client, key, data
         self._writing = asyncio.Lock()
-        self.data: dict[str, str] = dict(stored.get("data") or {})
+        self.data = dict(data)
         try:
             self.incidents = decode_incidents(self.data.get(_INCIDENTS, "[]"))
         except msgspec.DecodeError as error:
@@ -70,11 +74,22 @@ class _Record:
             self.incidents = []
 
     async def save(self) -> None:
+        """Write the record if it has changed. The next pass repeats a write that fails."""
         async with self._writing:
             data = {**self.data, _INCIDENTS: encode_incidents(self.incidents)}
-            if data != self._stored.get("data"):
-                write = self._client.update if "uid" in self._stored["metadata"] else self._client.create
-                self._stored = await write(CONFIG_MAPS, {**self._stored, "data": data})
+            if data == self._saved:
+                return
+            metadata = {"name": self._key.name, "namespace": self._key.namespace}
+            record = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+            try:
+                async with asyncio.timeout(PASS_SECONDS):
+                    try:
+                        await self._client.update(CONFIG_MAPS, record)
+                    except NotFound:
+                        await self._client.create(CONFIG_MAPS, record)
+                self._saved = data
+            except (ApiError, TimeoutError) as error:
+                log.warning("cannot record which notifications were sent: %s", str(error) or "the request timed out")
 
 
 class Notifier:
@@ -91,8 +106,7 @@ class Notifier:
         self._client, self._secrets, self._source, self._find = client, secrets, source, find
         self._key = Key(namespace, NAME)
         self._schedules: dict[Receiver, _Schedule] = {}
-        self._unsaved: list[tuple[Incident, str]] = []
-        """What receivers have accepted since the last write, so that a failed write repeats nothing."""
+        self._record: _Record | None = None
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -112,13 +126,10 @@ class Notifier:
         self._schedules = {receiver: self._schedules.get(receiver) or _Schedule() for receiver in receivers}
         hearts = [receiver for receiver in receivers if receiver.channel is Channel.HEARTBEAT]
         listeners = [receiver for receiver in receivers if receiver not in hearts]
-        record, findings = await self._read(), await self._find()
-        for message, name in self._unsaved:
-            if message.id in {due.id for due in owed(record.incidents, name) if due.has_ended == message.has_ended}:
-                record.incidents = mark_delivered(record.incidents, message, name)
+        record = self._record = self._record or await self._read()
+        findings = await self._find()
         record.incidents = advance(record.incidents, findings, [receiver.name for receiver in listeners], unix_time())
         await record.save()  # first, so that a message that is repeated after a crash has the same ID
-        self._unsaved.clear()
         firing = [incident for incident in record.incidents if incident.is_open and not incident.has_ended]
         counts = Counts(incident.problem.severity for incident in firing)
         for severity in Severity:
@@ -134,12 +145,8 @@ class Notifier:
             await asyncio.gather(*map(self._beat, hearts))
 
     async def _read(self) -> _Record:
-        namespace, name = self._key
-        try:
-            return _Record(self._client, await self._client.get(CONFIG_MAPS, name, namespace=namespace))
-        except NotFound:
-            metadata = {"name": name, "namespace": namespace}
-            return _Record(self._client, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+        stored = await get_or_none(self._client, CONFIG_MAPS, self._key.name, self._key.namespace)
+        return _Record(self._client, self._key, (stored or {}).get("data") or {})
 
     async def _tell(self, receiver: Receiver, record: _Record, firing: list[Incident]) -> bool:
         """Return whether the receiver is usable and has accepted all that was sent."""
@@ -154,7 +161,6 @@ class Notifier:
         for message in due[:BURST]:
             if not await self._attempt(receiver, delivery.send(receiver, message, self._source)):
                 return False
-            self._unsaved.append((message, receiver.name))
             record.incidents = mark_delivered(record.incidents, message, receiver.name)
             await record.save()
         if is_repeated:

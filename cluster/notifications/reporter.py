@@ -32,7 +32,7 @@ PROBLEM = Gauge(
     "1 for each problem that is not acknowledged. Its state is pending, firing once it is sent, or explained.",
     ("reason", "cause", "severity", "kind", "namespace", "name", "check", "state"),
 )
-LAST_CHECK = Gauge("hanse_problem_check_timestamp_seconds", "When all checks for problems last ran.")
+LAST_CHECK = Gauge("hanse_problem_check_timestamp_seconds", "When the checks for problems last ran.")
 
 
 class Reporter:
@@ -105,12 +105,11 @@ class Reporter:
                 await asyncio.sleep(PASS_SECONDS)
 
     async def _unacknowledged(self) -> Findings:
+        """Return what needs attention. A single check that cannot run is a problem, and so stops no heartbeat."""
         today = from_unix(int(self._time)).date()
         problems = [self._listing.acknowledged(each, today) for each in self._findings.problems]
         is_stale = unix_time() - self._time > 2 * RENEW_SECONDS
-        return Findings(
-            [each for each in problems if not each.acknowledged], ["all"] if is_stale else self._findings.unchecked
-        )
+        return Findings([each for each in problems if not each.acknowledged], ["all"] if is_stale else [])
 
     def _export(self, findings: Findings) -> None:
         series: set[tuple[str, ...]] = set()
@@ -123,5 +122,4 @@ class Reporter:
         for labels in series:
             PROBLEM.set(1, *labels)
         self._exported = series
-        if not findings.unchecked:
-            LAST_CHECK.set(self._time)
+        LAST_CHECK.set(self._time)

@@ -28,7 +28,7 @@ END = "<!-- end of the reference -->"
 COMMON = 3
 """An option shared by at least this many commands is documented only once."""
 TYPE_NAMES = {"words": "list of strings", "section": "mapping", "sections": "list of mappings"}
-ALERTS = sorted(ROOT.glob("playbooks/roles/monitoring/files/*alerts.yml"))
+ALERTS = ROOT / "playbooks/roles/monitoring/files/alerts.yml"
 OWN_METRICS = ("hanse_", "federation_")
 RECORDS = {"Placement", "DNSRecordSet", "ManagedCertificate"}
 """The kinds that only controllers write."""
@@ -283,11 +283,12 @@ def _with_placeholders(summary: str) -> str:
 
 
 def alerts_reference() -> str:
-    lines = []
-    for group in (group for path in ALERTS for group in yaml.safe_load(path.read_text())["groups"]):
-        for rule in group["rules"]:
-            summary = _with_placeholders(rule["annotations"]["summary"])
-            lines.append(f"- `{rule['alert']}` ({rule['labels']['severity']}, {rule.get('for', '0m')}): {summary}")
+    series, problems = (group["rules"] for group in yaml.safe_load(ALERTS.read_text())["groups"])
+    lines = ["## From series", ""]
+    for rule in series:
+        summary = _with_placeholders(rule["annotations"]["summary"])
+        lines.append(f"- `{rule['alert']}` ({rule['labels']['severity']}, {rule.get('for', '0m')}): {summary}")
+    lines += ["", "## From problems", "", *(f"- `{rule['alert']}`" for rule in problems if "alert" in rule)]
     return "\n".join(lines)
 
 

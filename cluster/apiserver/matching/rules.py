@@ -7,6 +7,7 @@ Source: k8s.io/apiserver, pkg/admission/plugin/webhook/predicates/{rules,namespa
 from dataclasses import dataclass
 
 from cluster.api import resources
+from cluster.api.problems import kinds as problem_kinds
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, ObjectReader
 from cluster.machinery.labels import NOTHING, Selector, selector_of
@@ -29,8 +30,14 @@ _EXEMPT = frozenset(
 
 
 def is_exempt(request: AdmissionRequest) -> bool:
-    """Return whether the request is for admission configuration, which is exempt so that mistakes can be undone."""
-    return request.resource.group == GROUP and request.resource.plural in _EXEMPT
+    """
+    Return whether webhooks and policies skip the request.
+
+    They skip admission configuration, so that mistakes can be undone, and the list of problems, which must be able to
+    report a webhook that is down.
+    """
+    group = request.resource.group
+    return group == problem_kinds.GROUP or (group == GROUP and request.resource.plural in _EXEMPT)
 
 
 def is_static(configuration: Object) -> bool:

@@ -9,6 +9,7 @@ from cluster.api.resources import NODES, Resource
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
 from cluster.data.applications.selection import list_all
+from cluster.data.backups.lost_claims import LABEL, claims_of, plan_restores, unmark_command
 from cluster.data.errors import Reason
 from cluster.data.kinds import RESTORES, SCHEDULES
 from cluster.machinery.objects import Object, is_ready, key_of
@@ -18,7 +19,6 @@ from cluster.wording import printable
 from inventory.model import Role
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.lost_data.find import find_losses, mark_losses
-from cluster.data.backups.lost_claims import LABEL, claims_of, plan_restores, unmark_command
 from provisioner.errors import ProvisionError
 from provisioner.operations.drain import force_delete_pods
 from provisioner.operations.node_replicas import promotion_advice

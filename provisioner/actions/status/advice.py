@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from cluster.api.pod_security import PRIVILEGED, label_command
 from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES
 from cluster.api.storage.volume_problems import Reason
+from cluster.data.backups.lost_claims import unmark_command
 from cluster.data.leases import fences
 from cluster.data.replicas.survival import NOT_CHECKED, describe_command
 from cluster.machinery.objects import Key
@@ -20,7 +21,6 @@ from cluster.snapshots.guard.layout import WAITING
 from cluster.version import is_too_old
 from cluster.wording import are
 from inventory.model import Provider, Role
-from cluster.data.backups.lost_claims import unmark_command
 from provisioner.actions.status.model import ClusterStatus, HostStatus, ReplicatedClaim
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable
 
 from cluster.client.rest import ApiClient
+from cluster.data.backups.lost_claims import claims_of, plan_restores
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.node_autoscaler.snapshot import is_ready
@@ -10,7 +11,6 @@ from cluster.pki import vouching
 from cluster.wording import printable
 from provisioner.actions.lost_data.find import find_losses
 from provisioner.actions.lost_data.locations import Location
-from cluster.data.backups.lost_claims import claims_of, plan_restores
 from provisioner.actions.lost_data.restore import list_if_served, unfinished_restores
 from provisioner.actions.status.model import LostClaim
 from provisioner.run import Run

@@ -12,12 +12,12 @@ from cluster.api.storage.annotations import PROVISIONED_BY
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.volume_problems import ANNOTATION, Reason, VolumeProblem, annotation_for
 from cluster.data.applications.contents import lost_patch
+from cluster.data.backups.lost_claims import plan_restores
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.machinery.objects import Key
 from cluster.pki import vouching
 from provisioner.actions.lost_data.find import _LIST_MISSING, find_losses
 from provisioner.actions.lost_data.locations import locations
-from cluster.data.backups.lost_claims import plan_restores
 from provisioner.actions.status.advice import advise
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
 from provisioner.actions.status.model import ClusterStatus

@@ -7,9 +7,7 @@ monitoring_declaration:
   release: "{{ hanse_release }}"
   users: "{{ [{'name': 'hanse-prometheus', 'home': '/nonexistent'}] if hanse_host.monitors or hanse_host.measured else [] }}"
   directories: "{{ monitoring_directories if hanse_host.monitors else [] }}"
-  files: >-
-    {{ (monitoring_files + (monitoring_offsite_files if hanse_cluster.etcd_settings.offsite else []))
-    if hanse_host.monitors else [] }}
+  files: "{{ monitoring_files if hanse_host.monitors else [] }}"
   units: >-
     {{ (monitoring_units if hanse_host.monitors else [])
     + (monitoring_node_units if hanse_host.measured else []) }}
@@ -34,11 +32,6 @@ monitoring_files:
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.masters}) }}"
   - path: /etc/kubernetes/monitoring/etcd.json
     content: "{{ lookup('hanse_template', 'targets.json.j2', template_vars={'hosts': hanse_host.targets.etcd}) }}"
-  - path: /etc/kubernetes/monitoring/application_alerts.yml
-    content: "{{ lookup('ansible.builtin.file', 'roles/monitoring/files/application_alerts.yml') }}\n"
-monitoring_offsite_files:
-  - path: /etc/kubernetes/monitoring/offsite_alerts.yml
-    content: "{{ lookup('ansible.builtin.file', 'roles/monitoring/files/offsite_alerts.yml') }}\n"
 monitoring_units:
   - name: hanse-prometheus.service
     content: "{{ lookup('hanse_template', 'hanse-prometheus.service.j2') }}"
