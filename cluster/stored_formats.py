@@ -48,8 +48,7 @@ def _by_path(content: Content) -> Content:
 def _with_checksums(content: Content) -> Content:
     """Format 1 has the checksum of a single archive, which is for amd64."""
     checksum = content.get("sha256")
-    others = {key: value for key, value in content.items() if key != "sha256"}
-    return {**others, "checksums": {"amd64": checksum} if checksum else {}}
+    return {**_without("sha256")(content), "checksums": {"amd64": checksum} if checksum else {}}
 
 
 def _releases_with_checksums(content: Content) -> Content:
@@ -60,12 +59,8 @@ def _for_amd64(content: Content) -> Content:
     return {"architecture": "amd64", "replaced_packages": {}, **content}
 
 
-def _without_journal(content: Content) -> Content:
-    return {key: value for key, value in content.items() if key != "journalStage"}
-
-
-def _without_features(content: Content) -> Content:
-    return {key: value for key, value in content.items() if key != "features"}
+def _without(dropped: str) -> Migration:
+    return lambda content: {key: value for key, value in content.items() if key != dropped}
 
 
 def _fields_added(content: Content) -> Content:
@@ -169,7 +164,7 @@ JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")
 HOST_FILES = Format("the record of files on a host")
 RELEASES = Format("the releases of a cluster", (_releases_with_checksums, _fields_added, _fields_added))
-RELEASE = Format("a release's metadata", (_for_amd64, _fields_added, _fields_added, _without_features))
+RELEASE = Format("a release's metadata", (_for_amd64, _fields_added, _fields_added, _without("features")))
 TEMPLATES = Format("a release's templates", (_fields_added, _fields_added))
 """Its number is also the version of the variables that the templates read, which a newer Hanse may have extended."""
 BUNDLE = Format("an exported bundle's metadata", (_with_checksums, _fields_added))
@@ -189,7 +184,7 @@ LOG_POSITIONS = Format("the log shipper's positions")
 IMAGE_PULL = Format("the kubelet's record of an image pull")
 APPLICATION_BACKUP = Format("the record of an application backup", (_fields_added,))
 STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 6)
-MOVE = Format("the record of a move", (_fields_added, _without_journal))
+MOVE = Format("the record of a move", (_fields_added, _without("journalStage")))
 VOLUME_MOVE = Format("the record of a move of volumes")
 REPLICATED_VOLUME = Format("the record of a replicated volume")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from cluster.process.systemd import notify_failing
+from cluster.waiting import backoff_delay
 
 log = logging.getLogger(__name__)
 
@@ -43,15 +44,16 @@ class HostItem:
     async def keep(self, may_differ: Callable[[], bool] = lambda: True) -> None:
         """Run until cancelled. `may_differ` is a cheap test that saves an expensive comparison."""
         self.touch()
-        pause, waited, has_changed = 0, 0, False
+        failures, waited, has_changed = 0, 0, False
         while True:
             is_expected = self._touched.is_set()
             self._touched.clear()
             waited, has_changed = waited + 1, may_differ() or has_changed
+            pause = backoff_delay(failures, 1, MAX_PAUSE)
             is_due = waited >= min(pause, MAX_PAUSE_AFTER_CHANGE) if has_changed else 0 < pause <= waited
             if is_due or is_expected:
                 await self._attempt(is_expected)
-                pause = min(2 * pause or 1, MAX_PAUSE) if self._failure else 0
+                failures = failures + 1 if self._failure else 0
                 waited, has_changed = 0, False
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PERIOD):

@@ -9,6 +9,8 @@ import contextlib
 import ipaddress
 import json
 import os
+import re
+import shutil
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -26,12 +28,12 @@ CHOSEN = Path("/run/hanse-subnets.json")
 
 def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN, pool: ipaddress.IPv4Network = POOL) -> str:
     """
-    Reserve the first /24 of the pool that overlaps no local route, no subnet in `avoid` and no other reservation.
+    Reserve the first /24 of the pool that overlaps no local route or NAT, no subnet in `avoid` and no reservation.
 
     The reservation lasts until this process exits. Raises ProvisionError if no subnet is free.
     """
     with _reservations(chosen) as others:
-        taken = [ipaddress.ip_network(text) for text in (*avoid, *_routed(), *others)]
+        taken = [ipaddress.ip_network(text) for text in (*avoid, *_routed(), *_masqueraded(), *others)]
         for subnet in pool.subnets(new_prefix=24):
             if not any(subnet.version == other.version and subnet.overlaps(other) for other in taken):
                 others[str(subnet)] = (os.getpid(), psutil.Process().create_time())
@@ -84,6 +86,12 @@ def _is_running(pid: int, began: float) -> bool:
         return abs(psutil.Process(pid).create_time() - began) < 1
     except psutil.NoSuchProcess:
         return False
+
+
+def _masqueraded() -> list[str]:
+    """Return the subnets in the tables of local clusters. A table that has outlived its bridge would translate all."""
+    rules = run_program(["nft", "list", "ruleset", "ip"], may_fail=True).stdout if shutil.which("nft") else ""
+    return re.findall(r'ip saddr (\S+) oifname != "hanse-', rules)
 
 
 def _routed() -> list[str]:

@@ -4,16 +4,19 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import name_of
+from inventory.model import ClusterSpec
+from provisioner.upgrades.change import Change
 
 _API_SERVICES = resources.named("apiservices.apiregistration.k8s.io")
 _METRICS = "v1beta1.metrics.k8s.io"
 
 
-async def convert_objects(client: ApiClient) -> None:
-    """Delete the APIService of the built-in metrics API, whose name the chart of metrics-server needs."""
+async def changes(client: ApiClient, _before: ClusterSpec, _after: ClusterSpec) -> list[Change]:
+    """Return the deletion of the APIService of the built-in metrics API, whose name metrics-server needs."""
     stored = await get_or_none(client, _API_SERVICES, _METRICS)
     if stored and not stored["spec"].get("service"):
-        await client.delete(_API_SERVICES, _METRICS)
+        return [Change(f"delete APIService {_METRICS}", lambda: client.delete(_API_SERVICES, _METRICS))]
+    return []
 
 
 async def object_warnings(client: ApiClient) -> list[str]:

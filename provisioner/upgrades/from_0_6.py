@@ -1,17 +1,22 @@
-"""Labels the namespaces whose workloads need more than the Pod Security level that clusters have since Hanse 0.7.0."""
+"""The conversions for a cluster of Hanse 0.6.0, whose workloads may need more than today's Pod Security level."""
 
 from collections.abc import Sequence
+from functools import partial
 
 from cluster.api import resources
 from cluster.api.pod_security import ALLOW_PRIVILEGED, level_of
 from cluster.api.validation.pods.security_standards import violations
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.selection import list_all
 from cluster.data.applications.workloads import pod_of
 from cluster.data.kinds import SESSION
+from cluster.data.leases import federation_trust
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
+from cluster.version import PREVIOUS, VERSION
+from cluster.wording import printable
 from inventory.model import ClusterSpec
 from inventory.settings.control_plane import pod_security_of
+from provisioner.upgrades.change import Change
 
 LABELLED = "hanse.io/namespaces-labelled"
 """Annotation of kube-system after the upgrade. A snapshot from before it lacks the annotation, and the labels."""
@@ -28,15 +33,35 @@ async def mark_labelled(client: ApiClient, *, is_labelled: bool) -> None:
     await client.patch(resources.NAMESPACES, "kube-system", patch, patch_type="merge")
 
 
-async def label_restored(client: ApiClient, before: ClusterSpec, after: ClusterSpec) -> dict[str, str]:
-    """Label the namespaces of a snapshot from before the upgrade, and return them with the reasons. Raises ApiError."""
+async def changes(client: ApiClient, before: ClusterSpec, after: ClusterSpec) -> list[Change]:
+    """Return the labels that the upgrade has set, if a snapshot from before it has been restored. Raises ApiError."""
+    if pod_security_of(before) == pod_security_of(after):
+        return []
     if LABELLED in annotations_of(await client.get(resources.NAMESPACES, "kube-system")):
-        return {}
+        return []
     objects = [obj for kind in KINDS for obj in await list_all(client, resources.named(kind))]
-    for name in (reasons := privileged_namespaces(before, after, objects)):
-        await client.patch(resources.NAMESPACES, name, ALLOW_PRIVILEGED, patch_type="merge")
-    await mark_labelled(client, is_labelled=True)
-    return reasons
+    labels = [
+        Change(
+            printable(f"allow privileged Pods in namespace {name} again, because {reason}"),
+            partial(client.patch, resources.NAMESPACES, name, ALLOW_PRIVILEGED, patch_type="merge"),
+        )
+        for name, reason in privileged_namespaces(before, after, objects).items()
+    ]
+    return [
+        *labels,
+        Change("mark the namespaces as labelled", partial(mark_labelled, client, is_labelled=True)),
+    ]
+
+
+async def object_warnings(client: ApiClient) -> list[str]:
+    """Warn a member about its federation, whose version it cannot know: no earlier release has recorded that."""
+    namespace = await get_or_none(client, resources.NAMESPACES, federation_trust.NAMESPACE)
+    if namespace is None or federation_trust.FEDERATION_ID not in annotations_of(namespace):
+        return []
+    return [
+        f"the cluster is a member of a federation, and Hanse {VERSION} does not work with one that is older than "
+        f"{PREVIOUS}. Unless you know that it is not, run `federate upgrade` first"
+    ]
 
 
 def privileged_namespaces(before: ClusterSpec, after: ClusterSpec, objects: Sequence[Object]) -> dict[str, str]:

@@ -5,16 +5,23 @@ import uuid
 import pytest
 
 from cluster.api import resources
+from cluster.api.pod_security import level_of
 from cluster.client.rest import ApiClient
 from cluster.data.kinds import SESSION
+from cluster.data.leases import federation_trust
 from cluster.machinery.status_errors import ApiError
 from cluster.testing import control_plane
-from cluster.version import PREVIOUS
+from cluster.version import PREVIOUS, VERSION
+from inventory.kept import with_kept_settings
+from inventory.load import load_cluster
 from provisioner.actions.upgrade.warnings import object_warnings
 from provisioner.operations import smoke
-from provisioner.upgrades.steps import convert_objects
+from provisioner.upgrades import from_0_1, from_0_6
+from tests.earlier_defaults import OF_0_6
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.waiting import until
+
+SPEC = load_cluster("hosts: [{name: a, address: 192.0.2.1}]", "hosts.yaml")
 
 
 @pytest.fixture(scope="module")
@@ -79,10 +86,35 @@ async def test_the_metrics_api_service_of_0_1_0_is_deleted_and_that_of_metrics_s
     spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
     await client.create(kind, {"metadata": {"name": name}, "spec": spec})
 
-    await convert_objects(client, "0.1.0")
+    [change] = await from_0_1.changes(client, SPEC, SPEC)
+    await change.write()
 
     spec["service"] = {"namespace": "kube-system", "name": "metrics-server"}
     await client.create(kind, {"metadata": {"name": name}, "spec": spec})
-    await convert_objects(client, "0.1.0")
-    assert (await client.get(kind, name))["spec"]["service"]["name"] == "metrics-server"
+    assert await from_0_1.changes(client, SPEC, SPEC) == []
     await client.delete(kind, name)
+
+
+async def test_the_labels_that_a_restore_has_lost_stay_pending_until_all_are_written(client):
+    before = with_kept_settings(SPEC, OF_0_6)
+    await client.create(resources.NAMESPACES, {"metadata": {"name": "agents"}})
+    pod = {"metadata": {"labels": {"a": "b"}}, "spec": {"hostPID": True, "containers": [{"name": "a", "image": "a"}]}}
+    agent = {"metadata": {"name": "agent"}, "spec": {"replicas": 0, "template": pod}}
+    await client.create(resources.named("replicationcontrollers"), agent, namespace="agents")
+    assert await from_0_6.changes(client, SPEC, SPEC) == []
+
+    for remaining in (2, 1):  # as if each run had ended after one write
+        changes = await from_0_6.changes(client, before, SPEC)
+        assert len(changes) == remaining
+        await changes[0].write()
+
+    assert level_of(await client.get(resources.NAMESPACES, "agents")) == "privileged"
+    assert await from_0_6.changes(client, before, SPEC) == []
+
+
+async def test_a_member_that_cannot_know_the_version_of_its_federation_is_warned(client):
+    metadata = {"name": federation_trust.NAMESPACE, "annotations": {federation_trust.FEDERATION_ID: "f"}}
+    await client.create(resources.NAMESPACES, {"metadata": metadata})
+
+    assert "`federate upgrade` first" in str(await object_warnings(client, PREVIOUS))
+    assert "federation" not in str(await object_warnings(client, VERSION))

@@ -45,14 +45,14 @@ _Pair = tuple[Object, Object]
 
 class NewSpec(NamedTuple):
     namespace: str
-    protections: Mapping[str, Protection]
-    """Empty if the object is left without a spec."""
+    protections: Mapping[str, Protection] | None
+    """Empty if the object is left without a spec, and None if its spec stays and changes the objects."""
     text: str
     """The line for the upgrade's plan."""
 
 
 async def check(fleet: Fleet) -> list[Change]:
-    """Return a line for each spec that the conversion will write or remove."""
+    """Return a line for each spec that the conversion will write or remove, or that will change its objects."""
     if version_numbers((await read_version(fleet.federation)).version) > version_numbers("0.6.0"):
         return []
     return [Change(each.text) for each in await plan_specs(fleet.federation)]
@@ -60,7 +60,7 @@ async def check(fleet: Fleet) -> list[Change]:
 
 async def convert_specs(federation: ApiClient) -> None:
     for name, protections, _ in await plan_specs(federation):
-        if not (protections and await _is_written(federation, name, protections)):
+        if protections is not None and not (protections and await _is_written(federation, name, protections)):
             with contextlib.suppress(NotFound):
                 await clear_spec(federation, name)
 
@@ -76,7 +76,7 @@ async def _is_written(federation: ApiClient, name: str, protections: Mapping[str
 
 
 async def plan_specs(federation: ApiClient) -> list[NewSpec]:
-    """Return the specs that have to change. Raises ApiError."""
+    """Return the specs that have to change, or that change their objects. Raises ApiError."""
     applications = [each for each in await list_kinds(federation, [PROTECTED_APPLICATIONS]) if each.get("spec")]
     policies, schedules = [await _own_objects(federation, kind) for kind in (PROPAGATION_POLICIES, SCHEDULES)]
     names = {
@@ -99,11 +99,17 @@ def _new_specs(
     applications: Sequence[Object], pairs: Mapping[str, _Pair], clusters: Sequence[Object]
 ) -> Iterator[NewSpec]:
     """Leave the specs that are current, that their author is waiting for, or that already give their objects."""
-    outdated = [
+    differing = [
         each
         for each in applications
-        if not (has_new_spec(each) or "namespaceUIDs" in each["status"]) and _difference(each, pairs, clusters)
+        if "namespaceUIDs" not in (each.get("status") or {}) and _difference(each, pairs, clusters)
     ]
+    outdated = [each for each in differing if not has_new_spec(each)]
+    for each in differing:
+        if has_new_spec(each) and not pairs.keys().isdisjoint(namespaces_of(each)):
+            own, why = key_of(each).namespace, _difference(each, pairs, clusters)
+            text = f"ProtectedApplication {own}/{own} has a spec that is not applied yet. It will replace any edits"
+            yield NewSpec(own, None, f"{text} of its policy and its schedule ({why}).")
     described = {name for each in applications if each not in outdated for name in namespaces_of(each)}
     homes = set()
     for group in sorted(

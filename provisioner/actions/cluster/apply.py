@@ -18,6 +18,7 @@ from cluster.clock import utc_now
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions import renumber
 from provisioner.actions.admin_client import admin_client
+from provisioner.actions.api_objects import apply_objects, pending_objects
 from provisioner.actions.cluster.cloud import NETWORK, TRYING_FALLBACK, ensure_endpoints, with_fallback_placement
 from provisioner.actions.cluster.ingress_kinds import wait_for_ingress_kinds
 from provisioner.actions.cluster.observe import build_bundle, is_stored, observe, with_file_changes
@@ -43,7 +44,6 @@ from provisioner.operations.member_hosts import MismatchKind
 from provisioner.operations.units import stopped_units
 from provisioner.phase_titles import display_title
 from provisioner.phases import surviving_data
-from provisioner.phases.apply_addons import apply_addons, pending_addons
 from provisioner.phases.configure_hosts import configure_hosts, expecting_files, hosts_with_files, read_recorded
 from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts, require_matching_clocks
 from provisioner.phases.gather_facts import gather_facts
@@ -480,12 +480,11 @@ class Convergence:
 
     async def apply_addons(self) -> None:
         async with admin_client(self.run) as client:
-            for done in await apply_addons(client, self.run.spec):
-                self.run.progress.line(done)
+            await apply_objects(self.run, client, self.run.spec)
 
     async def have_addons(self) -> bool:
         async with admin_client(self.run) as client:
-            return not await pending_addons(client, self.run.spec)
+            return not await pending_objects(self.run, client)
 
     async def start_monitoring(self) -> None:
         run = self.run.present

@@ -9,6 +9,7 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
 from provisioner.actions.admin_client import admin_client
+from provisioner.actions.api_objects import pending_objects
 from provisioner.actions.describe import describe_record
 from provisioner.actions.renumber import old_addresses_in_api
 from provisioner.bundle.build import ensure_bundle
@@ -18,7 +19,6 @@ from provisioner.execution.actions import hash_inputs
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.machines.base import MachineState
 from provisioner.phases.addon_files import pending_prunes
-from provisioner.phases.apply_addons import pending_addons
 from provisioner.phases.configure_hosts import expect_file_changes, read_recorded, wanted_inputs
 from provisioner.phases.connect import connect_hosts, connect_reachable_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -127,7 +127,7 @@ async def _observe_api(run: Run) -> list[str]:
         return nothing_yet
     try:
         async with asyncio.timeout(5), admin_client(run) as client:
-            pending = await pending_addons(client, run.spec)
+            pending = await pending_objects(run, client)
             if run.spec.federation:
                 return pending
             pending += await missing_labels(client, run.present.spec)

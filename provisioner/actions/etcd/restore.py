@@ -12,15 +12,15 @@ import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 
-from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import SHELL_FUNCTIONS, write_atomically
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.seal import opened
-from cluster.wording import pluralize, printable
+from cluster.wording import pluralize
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.admin_client import admin_client
+from provisioner.actions.api_objects import apply_objects
 from provisioner.actions.describe import describe_record
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.execute import execute
@@ -50,8 +50,6 @@ from provisioner.run import Run
 from provisioner.snapshots.check import check_snapshot
 from provisioner.snapshots.keys import private_key
 from provisioner.state import ClusterHome, command_line
-from provisioner.upgrades.from_0_6 import label_restored
-from provisioner.upgrades.steps import convert_objects
 
 BUMP = 1_000_000_000
 """Revisions added on restore; more than a cluster produces between two snapshots."""
@@ -175,24 +173,11 @@ async def _update_objects(run: Run, whole: ClusterSpec | None) -> None:
     """
     try:
         async with admin_client(run) as client:
-            await convert_objects(client)
-            await _label_namespaces(run, client)
-            for done in await apply_addons(client, whole) if whole else ():
-                run.progress.line(done)
+            await apply_objects(run, client, whole)
     except ApiError as error:
         later = f"`{run.home.reconcile_command}` will apply them"
         run.progress.line(f"warning: cannot apply the inventory's settings to the restored objects: {error}; {later}")
         record_missed_change(run.home, run.spec.masters)
-
-
-async def _label_namespaces(run: Run, client: ApiClient) -> None:
-    """Repeat the upgrade's exceptions from the Pod Security level, if the snapshot is from before it."""
-    record = run.home.read_record()
-    if record is None or not record.kept.is_upgraded or run.spec.federation:
-        return
-    earlier = dataclasses.replace(record, kept=dataclasses.replace(record.kept, is_upgraded=False))
-    for name, reason in (await label_restored(client, describe_record(run.home, earlier), run.spec)).items():
-        run.progress.line(printable(f"namespace {name} allows privileged Pods again, because {reason}"))
 
 
 async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:

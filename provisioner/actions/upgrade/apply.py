@@ -16,6 +16,7 @@ from functools import partial
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
 from inventory.model import HostSpec, Role
+from provisioner.actions.api_objects import convert_objects
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.execute import execute, log_entry
 from provisioner.actions.postconditions import have_release
@@ -57,7 +58,7 @@ from provisioner.releases import (
     unpacked_bundle,
 )
 from provisioner.run import Run
-from provisioner.upgrades.steps import conversions_from, convert_objects
+from provisioner.upgrades.steps import conversions_from
 from provisioner.upgrades.version_check import known_version, upgrade_by_restore
 
 
@@ -135,7 +136,7 @@ class Installation:
             for host in members:
                 move = Action(f"{host.name}/etcd", what, host.name, changes=changes)
                 builder.add(move, step_for(work.move_etcd, work.has_moved, host))
-        if conversions_from(self._version) and not self.pauses:
+        if conversions_from(self._version) and not (self.pauses or run.spec.federation):
             convert = Action("convert", f"convert the objects that Hanse {self._version} has stored")
             builder.add(convert, run_once(self._convert_objects))
         if self._defaults and not self.pauses:
@@ -167,7 +168,7 @@ class Installation:
 
     async def _convert_objects(self) -> None:
         try:
-            await convert_objects(self._client, self._version)
+            await convert_objects(self._run, self._client, self._version)
         except ApiError as error:
             raise ProvisionError("cannot convert the objects", why=str(error), next_step="Run again.") from error
 

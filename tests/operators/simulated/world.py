@@ -287,6 +287,9 @@ class World:
         key = json.dumps([token, sorted(peers.items())])
         if key not in self.etcd_clusters:
             etcd = self.etcd_clusters[key] = Etcd(len(self.etcd_clusters) + 1)
+            etcd.objects["/api/v1/namespaces/kube-system"] = {
+                "metadata": {"name": "kube-system", "resourceVersion": "1"}
+            }
             for address in peers.values():
                 self.add_member(etcd, address)
         return self.etcd_clusters[key]

@@ -12,13 +12,20 @@ import pytest
 
 from provisioner.errors import ProvisionError
 from provisioner.machines import subnets
+from provisioner.machines.local_network import LocalNetwork
 from provisioner.machines.subnets import choose_subnet, require_unused
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
+
+
+def with_rules(monkeypatch: pytest.MonkeyPatch, rules: str) -> None:
+    monkeypatch.setattr(subnets.shutil, "which", str)
+    monkeypatch.setattr(subnets, "run_program", lambda command, **_: subprocess.CompletedProcess(command, 0, rules))
 
 
 @pytest.fixture(autouse=True)
 def no_routes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subnets, "_routed", lambda: ["10.89.0.0/24"])
+    with_rules(monkeypatch, "")
 
 
 def test_concurrent_runs_get_different_subnets(tmp_path: pathlib.Path) -> None:
@@ -26,6 +33,11 @@ def test_concurrent_runs_get_different_subnets(tmp_path: pathlib.Path) -> None:
     assert choose_subnet((), chosen) == "10.89.1.0/24"
     assert choose_subnet(("10.89.2.0/23",), chosen) == "10.89.4.0/24"
     assert json.loads(chosen.read_text()).keys() == {"10.89.1.0/24", "10.89.4.0/24"}
+
+
+def test_a_subnet_whose_table_has_outlived_its_bridge_is_skipped(tmp_path, monkeypatch) -> None:
+    with_rules(monkeypatch, LocalNetwork("hanse-gone", "hanse_gone", "10.89.1.0/24")._ruleset())
+    assert choose_subnet((), tmp_path / "chosen") == "10.89.2.0/24"
 
 
 def test_reservation_of_a_dead_process_is_released(tmp_path: pathlib.Path) -> None:

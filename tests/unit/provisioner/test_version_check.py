@@ -4,7 +4,6 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cluster.api import resources
 from cluster.stored_formats import OPERATIONS, migrate_to_current
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.files import export_bundle, import_bundle, imported_digests, version_of
@@ -16,8 +15,6 @@ from provisioner.cli.old_clusters import ON_ANY_RELEASE
 from provisioner.errors import InventoryError
 from provisioner.releases import keep_release
 from provisioner.state import ClusterHome, ClusterRecord
-from provisioner.upgrades.steps import convert_objects
-from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.operators.simulated import releases
 
 REFUSED = {
@@ -104,14 +101,3 @@ def test_a_recorded_command_gets_the_current_spelling(recorded, converted):
         return {"restore": {"typed": command}, "runs": {"converge": {"command": command}}}
 
     assert migrate_to_current(OPERATIONS, {"format": 10, **record(recorded)}, "file") == record(converted)
-
-
-@pytest.mark.parametrize(("service", "remaining"), [(None, 0), ({"namespace": "kube-system", "name": "metrics"}, 1)])
-async def test_only_the_api_service_of_the_built_in_metrics_is_deleted(service, remaining):
-    client, kind = MemoryClient(MemoryApi()), resources.named("apiservices.apiregistration.k8s.io")
-    spec = {"group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}
-    await client.create(kind, {"metadata": {"name": "v1beta1.metrics.k8s.io"}, "spec": spec | {"service": service}})
-
-    await convert_objects(client)
-
-    assert len((await client.list(kind))["items"]) == remaining

@@ -325,6 +325,13 @@ def test_the_upgrade_keeps_the_edits_of_objects_without_a_spec(tmp_path, is_upgr
         await api.patch(PROTECTED_APPLICATIONS, NAMESPACE, unknown, namespace=NAMESPACE, subresource="status")
         fixed = {"spec": {"failover": {"tolerationSeconds": 300, "data": {"timers": "Fixed"}}}}
         await api.patch(PROPAGATION_POLICIES, NAMESPACE, fixed, namespace=NAMESPACE)
+        applied = (await api.get(PROTECTED_APPLICATIONS, NAMESPACE, namespace=NAMESPACE))["status"][
+            "observedGeneration"
+        ]
+        for generation, text in ((applied - 1, "is not applied yet"), (applied, "is left without a spec")):
+            status = {"status": {"observedGeneration": generation}}
+            await api.patch(PROTECTED_APPLICATIONS, NAMESPACE, status, namespace=NAMESPACE, subresource="status")
+            assert [text in each.text for each in await plan_specs(api)] == [True]
         edited, [planned] = await derived_specs(api), await plan_specs(api)
         assert "failover.data.timers, failover.tolerationSeconds" in planned.text
         await convert_specs(api)
