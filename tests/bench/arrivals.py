@@ -2,14 +2,17 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import orjson
 
+from cluster.api.resources import CONFIG_MAPS
 from cluster.machinery.objects import Object
+from federation.api.resources import CLUSTERS
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.store import DELETED, Change
+from tests.federations.world import World
 
 
 class Arrivals:
@@ -61,6 +64,13 @@ def deployment(name: str, replicas: int, **labels: str) -> Object:
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
 
 
-def percentile(times: Sequence[float], share: float) -> float:
-    ordered = sorted(times)
-    return ordered[min(len(ordered) - 1, int(len(ordered) * share))]
+async def settle(federation: World) -> None:
+    """Wait until all members are Ready and one object has reached all of them."""
+    await federation.wait_phase(*federation.members)
+    arrivals = Arrivals(federation.members.values())
+    await federation.api.create(CONFIG_MAPS, config_map("first", "1"))
+    await arrivals.wait("first", "1")
+
+
+async def revision(federation: World) -> int:
+    return int((await federation.api.list(CLUSTERS, limit=1))["metadata"]["resourceVersion"])

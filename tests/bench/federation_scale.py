@@ -24,8 +24,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.placement.tenancy import allowed_clusters
-from tests.bench.arrivals import Arrivals, config_map, deployment
-from tests.bench.federation_propagation import revision, settle
+from tests.bench.arrivals import Arrivals, config_map, deployment, revision, settle
 from tests.bench.figures import Figures, process_cpu_seconds, resident_memory
 from tests.fakes.member.peculiarities import WRITES, Peculiarities
 from tests.federations.world import World, stop, world

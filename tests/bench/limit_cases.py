@@ -150,12 +150,6 @@ def _json_patch(client: Client, size: int) -> Work:
     return client.prepare("PATCH", _path(_config_map(client, 1)), steps, "application/json-patch+json")
 
 
-def large_schema() -> dict[str, Any]:
-    """Return a schema of about 50 kB, the average of a cloud provider's CRDs."""
-    field = {"type": "string", "description": "x" * 120}
-    return {"type": "object", "properties": _keys(15, {"type": "object", "properties": _keys(20, field)})}
-
-
 def define(client: Client, spec: dict[str, Any], group: str = "example.com") -> tuple[int, str]:
     """Create a CRD and wait until it is served. Return the status and the plural."""
     plural = _name()

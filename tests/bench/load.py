@@ -82,23 +82,6 @@ def requests(
     return Rate(int(counted[1]), took, cpu, rejected)
 
 
-@dataclass(frozen=True, slots=True)
-class Events:
-    per_second: float
-    """Events delivered to all watchers, from the first write to the last event."""
-    writes_per_second: float
-    cpu_microseconds: float
-    """Server CPU time per event, including the writes and the opening of the watches."""
-
-
-def events(server: Server, watchers: int, writes: int) -> Events:
-    argv = [sys.executable, "-m", "tests.bench.watchers", str(server.port), str(watchers), str(writes)]
-    before = process_cpu_seconds(server.pid)
-    reported = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)
-    cpu = process_cpu_seconds(server.pid) - before
-    return Events(reported["events_per_second"], writes / reported["write_seconds"], 1e6 * cpu / (watchers * writes))
-
-
 def creates(server: Server, number: int, kind: str = "configmaps", spec: str = "{}") -> Rate:
     """Create ConfigMaps, or Pods with `spec` merged in, over CONNECTIONS connections."""
     argv = [sys.executable, "-m", "tests.bench.watchers", str(server.port), "0", str(number), kind, spec]

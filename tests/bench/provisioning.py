@@ -2,8 +2,7 @@
 Benchmark provisioning of five local machines: each phase, a second run, idle services, adding and removing a worker,
 and destroy.
 
-With 12 GiB of free memory, it also provisions twenty nodes and adds one more. It ends with the comparison
-in `provisioning_ratios`.
+With 12 GiB of free memory, it also provisions twenty nodes and adds one more.
 """
 
 import json
@@ -16,7 +15,6 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
-from tests.bench import pod_starts, provisioning_ratios
 from tests.bench.figures import Figures, machine_cpu_seconds, process_cpu_seconds, process_memory
 from tests.bench.local_cluster import BIN, HOME
 
@@ -43,7 +41,6 @@ def measure(figures: Figures) -> None:
     _provision("destroy", NAME)
     try:
         _first_run(figures)
-        pod_starts.measure(figures, HOME / "clusters" / NAME / "kubeconfig")
         _second_run(figures)
         _services_at_rest(figures)
         _add_and_remove_worker(figures, NODES)
@@ -54,7 +51,6 @@ def measure(figures: Figures) -> None:
         began = time.monotonic()
         _provision("destroy", NAME)
         figures.add("destroy", time.monotonic() - began, "s")
-    provisioning_ratios.measure(figures)
 
 
 def _first_run(figures: Figures) -> None:

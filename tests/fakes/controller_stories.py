@@ -24,7 +24,6 @@ from tests.fakes.memory_api import Change, Faults, MemoryApi
 JOBS = resources.named("jobs.batch")
 CRON_JOBS = resources.named("cronjobs.batch")
 STATEFUL_SETS = resources.named("statefulsets.apps")
-CLAIMS = resources.named("persistentvolumeclaims")
 CLAIM_TEMPLATES = resources.named("resourceclaimtemplates.resource.k8s.io")
 BUDGETS = resources.named("poddisruptionbudgets.policy")
 CONTROLLERS = "*,-node-lifecycle-controller,-taint-eviction-controller,-namespace-controller"

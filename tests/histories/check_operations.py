@@ -10,8 +10,6 @@ from collections.abc import Callable, Iterator
 from tests.histories.operations import History, Operation, Seen, Stored
 from tests.histories.timeline import Bounds, Timeline
 
-NO_CONFLICT = ("update without condition",)
-
 
 def check(history: History, timeline: Timeline) -> Iterator[str]:
     bounds = Bounds(history, timeline)

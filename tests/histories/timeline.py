@@ -13,8 +13,6 @@ from collections.abc import Iterable, Iterator
 from tests.histories.operations import History, Operation, Stored
 
 FOREVER = 1 << 62
-READS = frozenset({"get", "list", "list-pages"})
-"""The reads that must reflect all writes completed before they started."""
 WRITES = frozenset({"create", "update", "patch", "apply", "delete", "bind"})
 
 

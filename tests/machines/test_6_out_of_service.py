@@ -12,7 +12,6 @@ from tests.waiting import eventually
 pytestmark = long_run
 GRACE = 50  # seconds without a heartbeat until a node is marked unreachable
 TAINT = "node.kubernetes.io/out-of-service"
-SOON = 30  # seconds
 
 DATABASE = f"""
 apiVersion: v1

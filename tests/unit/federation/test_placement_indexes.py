@@ -1,7 +1,5 @@
 """The placement controller's in-memory indexes: dependencies, capacity reservations and lost members."""
 
-import datetime as dt
-
 from federation.api.refs import Ref
 from federation.caches.fleet import tolerated_seconds, with_kind
 from federation.controllers.placement.dependencies import Dependencies
@@ -12,7 +10,6 @@ from federation.placement.plans import Assignment
 SHOP = Ref("", "Namespace", "", "shop")
 FIRST, SECOND = Ref("", "ConfigMap", "shop", "a"), Ref("", "ConfigMap", "shop", "b")
 ONE = Demand(cpu=1000)
-NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
 
 
 def test_only_the_first_and_last_dependent_in_a_cluster_cause_a_change() -> None:

@@ -22,7 +22,6 @@ from provisioner.state import ClusterHome
 
 SPEC = local_cluster("dev", 3, "10.89.0.0/24", "/key")
 NOW = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
-FORTH = (Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE)
 
 
 @pytest.fixture

@@ -11,7 +11,6 @@ from cluster.machinery.timestamps import parse_time
 from tests.waiting import until_equal
 
 NOW = "2024-01-02T03:04:05Z"
-ESTABLISHED = {"type": "Established", "status": "True", "lastTransitionTime": NOW, "reason": "r", "message": "m"}
 
 
 def definition(uid: str = "1", group: str = "g.example.com", **spec: Any) -> dict[str, Any]:

@@ -12,8 +12,7 @@ from federation.controllers.priority_queue import PriorityQueue
 from federation.controllers.watch_members import FACTS_INTERVAL
 from federation.placement.status.passed_over import MAX_PER_REASON, UNLISTED, summarized
 from federation.placement.tenancy.allowed_clusters import NAMES
-from tests.bench.arrivals import config_map, deployment
-from tests.bench.federation_propagation import revision
+from tests.bench.arrivals import config_map, deployment, revision
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.simulated.stack import running_federation
 

@@ -15,7 +15,6 @@ from tests.federations.simulated.stack import background
 from tests.waiting import TIMEOUT, until
 
 DEFINITIONS = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", False)
-WIDGETS = Resource("example.com", "v1", "widgets", "Widget", True)
 WIDGET = Ref("example.com", "Widget", "default", "one")
 
 
