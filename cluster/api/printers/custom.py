@@ -12,7 +12,6 @@ from cluster.api.custom_resource import CustomResource, as_text
 from cluster.api.printers import ages
 from cluster.api.printers.descriptions import description
 from cluster.api.problems.kinds import CHECKS
-from cluster.api.problems.records import why_unknown
 from cluster.api.structural_schema import paths
 from cluster.machinery.objects import Object
 
@@ -30,6 +29,8 @@ def columns(resource: CustomResource) -> list[Object]:
 def cells(resource: CustomResource, obj: Object, now: datetime) -> list[Any]:
     name = obj["metadata"].get("name", "")
     if resource.qualified == CHECKS.qualified:  # a stored state would stay "current" after its writer has stopped
+        from cluster.api.problems.records import why_unknown  # the build imports this module, and has no msgspec
+
         obj = {**obj, "state": why_unknown(obj, now) or "The list is current."}
     if not resource.printer_columns:
         return [name, ages.since(obj["metadata"].get("creationTimestamp"), now)]
