@@ -119,6 +119,8 @@ class Context:
     client: ApiClient
     informers: SharedInformers
     settings: ManagerSettings
+    failing_addons: set[str] = field(default_factory=set)
+    """The files and objects that the addon manager cannot apply."""
     _recorders: dict[str, EventRecorder] = field(default_factory=dict)
 
     def events(self, component: str) -> EventRecorder:

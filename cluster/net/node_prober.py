@@ -8,6 +8,7 @@ example behind a firewall, is never marked unreachable. Used by kube-proxy and t
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from enum import Enum, auto
 from typing import Any
 
 from cluster.net.node_addresses import node_ips
@@ -20,6 +21,12 @@ FAILURE_THRESHOLD = 3
 """Consecutive failed probes after which a node is unreachable."""
 MAX_PROBE_RATE = 20.0  # probes per second for all nodes together
 KUBELET_PORT = 10250
+
+
+class Answer(Enum):
+    ACCEPTED = auto()
+    REFUSED = auto()
+    NONE = auto()
 
 
 class NodeProber:
@@ -66,16 +73,20 @@ class NodeProber:
             self._changed(changed)
 
 
-async def is_reachable(address: str, port: int = KUBELET_PORT) -> bool:
+async def probe(address: str, port: int = KUBELET_PORT) -> Answer:
     try:
         async with asyncio.timeout(PROBE_TIMEOUT):
             _, writer = await asyncio.open_connection(address, port)
     except ConnectionRefusedError:
-        return True
+        return Answer.REFUSED
     except (OSError, TimeoutError):
-        return False
+        return Answer.NONE
     writer.close()
-    return True
+    return Answer.ACCEPTED
+
+
+async def is_reachable(address: str, port: int = KUBELET_PORT) -> bool:
+    return await probe(address, port) is not Answer.NONE
 
 
 def addresses_of_others(nodes: Iterable[Any], own_name: str) -> dict[str, str]:

@@ -56,6 +56,7 @@ class AddonManager:
         if context.settings.addons_dir is None:
             raise ValueError("the addon manager needs --addons-dir")
         self._client = context.client
+        self._failing = context.failing_addons
         self._directory = context.settings.addons_dir
         self._events = context.events("addon-manager")
         self._kinds = _Kinds(context.client)
@@ -204,6 +205,8 @@ class AddonManager:
     def _report(self, problems: Mapping[str, str], record: AddonRecord | None) -> None:
         """Report each problem once, and again only when it changes."""
         FAILING.set(len(problems))
+        self._failing.clear()
+        self._failing.update(problems)
         for subject, problem in problems.items():
             if self._reported.get(subject) == problem:
                 continue

@@ -12,6 +12,7 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.problems.evaluate import CHECKS, evaluate, kinds_of
+from cluster.controller_manager.problems.hosts.lookout import Lookout
 from cluster.controller_manager.problems.observed import Kind, Listed, Objects, Observed, Selection
 from cluster.controller_manager.problems.receivers import NAMESPACE, RECEIVERS
 from cluster.machinery.objects import Object
@@ -48,6 +49,7 @@ class ProblemController:
         for informer in self._informers.values():
             if informer.resource.plural not in _RESTLESS:
                 informer.add_handler(self._wake, self._wake, self._wake)
+        self._lookout = Lookout(context)
         self._alerts: list[Object] | str = []
         self._watched_at = dict.fromkeys(self._informers.values(), monotonic())
 
@@ -57,9 +59,10 @@ class ProblemController:
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            for _, served in self._custom:
+            for _kinds, served in self._custom:
                 tasks.create_task(served.run(), name="custom resources of problems")
-            self._alerts = await self._firing_alerts()
+            self._alerts, _ = await asyncio.gather(self._firing_alerts(), self._lookout.probe())
+            tasks.create_task(self._lookout.run(), name="probes of nodes")
             tasks.create_task(self._follow_alerts(), name="alerts")
             await Wait(_SYNC_SECONDS).last_obstacle(self._is_syncing)
             self._watched_at = dict.fromkeys(self._watched_at, monotonic())
@@ -80,7 +83,8 @@ class ProblemController:
             elif monotonic() - self._watched_at[informer] > _SYNC_SECONDS:
                 unknown.add(kind)
         shown = {problem.key for problem in self._reporter.shown}
-        return evaluate(Observed(self._name, utc_now(), objects, self._alerts, shown), unknown=unknown)
+        observed = Observed(self._name, utc_now(), objects, self._alerts, shown, self._lookout.signs())
+        return evaluate(observed, unknown=unknown)
 
     async def _follow_alerts(self) -> None:
         while True:

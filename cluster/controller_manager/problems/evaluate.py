@@ -6,7 +6,8 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from cluster.api.resources import NAMESPACES
-from cluster.controller_manager.problems import alerts, receivers, replicated, window
+from cluster.controller_manager.problems import alerts, receivers, replicated
+from cluster.controller_manager.problems.hosts import checks as hosts
 from cluster.controller_manager.problems.observed import Check, Kind, NotCheckedError, Observed
 from cluster.machinery.objects import is_being_deleted
 from cluster.problems import Findings, Problem, Ref
@@ -17,7 +18,7 @@ UNCHECKED_SECONDS = 300.0
 
 # fmt: off
 CHECKS: Sequence[Check] = (
-    window.CHECK,
+    *hosts.CHECKS,
 
     alerts.CHECK,
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
 from cluster.api.resources import Resource
+from cluster.controller_manager.problems.hosts.signs import Signs
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.problems import Problem
 
@@ -62,6 +63,7 @@ class Observed:
     """The alerts that fire in Prometheus, or why they cannot be read."""
     shown: Collection[tuple[str, str, str]] = ()
     """The keys of the problems that the last pass has shown."""
+    signs: Signs = field(default_factory=Signs)
     _shared: dict[object, Any] = field(default_factory=dict)
 
     def all(self, kind: Kind, namespace: str = "") -> Sequence[Object]:

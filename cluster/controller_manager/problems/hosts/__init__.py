@@ -1,0 +1,1 @@
+"""The checks of nodes, of the control plane and of certificates."""

@@ -1,0 +1,25 @@
+"""What the leader knows about hosts besides the API's objects. Pure."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cluster.machinery.objects import Key
+from cluster.net.node_prober import Answer
+
+
+class Heartbeat(NamedTuple):
+    unheard: float
+    """Seconds on the leader's clock for which it has watched the Lease without seeing a renewal."""
+    ahead: float | None = None
+    """Seconds by which the holder's clock was ahead at the last renewal; None if the leader has seen none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Signs:
+    heartbeats: Mapping[Key, Heartbeat] = field(default_factory=dict)
+    """By Lease."""
+    answers: Mapping[str, Answer] = field(default_factory=dict)
+    """How the kubelet's port of each silent Node has answered."""
+    stuck_controllers: Collection[str] = ()
+    failing_addons: Collection[str] = ()
