@@ -61,6 +61,11 @@ def _is_http(text: str) -> bool:
         return False
 
 
+def reaches_a_person(secret: Object | None) -> bool:
+    """Return whether the Secret has a usable receiver of messages."""
+    return any(not each.error and each.channel is not Channel.HEARTBEAT for each in receivers_in(secret or {}))
+
+
 def receiver_problems(secret: Object | None, namespace: str) -> Iterator[Problem]:
     """Yield a problem for each receiver that cannot be used, and one if no message would reach a person."""
     receivers = receivers_in(secret) if secret else []
@@ -68,7 +73,7 @@ def receiver_problems(secret: Object | None, namespace: str) -> Iterator[Problem
         message = f"Receiver {receiver.name} cannot be used: {receiver.error}."
         remedy = f"Correct that key of Secret {namespace}/{NAME}."
         yield Problem("ReceiverInvalid", message, about=Ref("Receiver", name=receiver.name), remedy=remedy)
-    if all(each.error or each.channel is Channel.HEARTBEAT for each in receivers):
+    if not reaches_a_person(secret):
         message = "No receiver gets notifications, so you learn of a problem only when you look for it."
         command = f"kubectl -n {namespace} create secret generic {NAME} --from-file=webhook=webhook.url"
         remedy = f"Put a webhook's URL into the file webhook.url. For mail or chat, see {_MANUAL}."

@@ -1,13 +1,15 @@
-"""Reports the member's facts (version, nodes, capacity, CAs) in its Cluster's status whenever they change."""
+"""Reports the member's facts (version, nodes, capacity, problems, CAs) in its Cluster's status whenever they change."""
 
 import asyncio
 import logging
 
 from cluster.client.rest import ApiClient
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
 from federation.agent.member_access import report_authorities
 from federation.api.resources import CLUSTERS
 from federation.membership import facts
+from federation.membership.reported_problems import collect_problems
 
 log = logging.getLogger(__name__)
 
@@ -17,6 +19,11 @@ RETRY_SECONDS = 3.0
 """Seconds before a failed collection is retried."""
 
 
+async def _update(federation: ApiClient, cluster: Object, fields: Object) -> None:
+    if any((cluster.get("status") or {}).get(key) != value for key, value in fields.items()):
+        await federation.patch(CLUSTERS, name_of(cluster), {"status": fields}, subresource="status")
+
+
 async def report(federation: ApiClient, member: ApiClient, cluster: str) -> None:
     """Report facts until cancelled."""
     while True:
@@ -24,9 +31,9 @@ async def report(federation: ApiClient, member: ApiClient, cluster: str) -> None
         try:
             async with asyncio.timeout(TIMEOUT):
                 stored = await federation.get(CLUSTERS, cluster)
-                collected, present = await facts.collect(member, stored), stored.get("status") or {}
-                if any(present.get(key) != value for key, value in collected.items()):
-                    await federation.patch(CLUSTERS, cluster, {"status": collected}, subresource="status")
+                # First and by itself, because the facts of a member with problems may be unreadable.
+                await _update(federation, stored, await collect_problems(member, stored))
+                await _update(federation, stored, await facts.collect(member, stored))
                 await report_authorities(federation, member, stored)
         except TimeoutError:
             log.warning("cannot report the cluster status: no response within %g s", TIMEOUT)

@@ -18,7 +18,7 @@ from federation.placement.assignments import clusters_of
 OWN_FIELDS = frozenset(
     {"kubernetesVersion", "region", "zones", "nodes", "resources", "apis", "shortages", "sightings", "agentConditions"}
     | {"syncSequence", "nodeGroups", "nodePools", "fences", "confirmation", "maintenance", "upstream", "caBundle"}
-    | {"hanseVersion"}
+    | {"hanseVersion", "problems"}
 )
 """The fields of Cluster.status that an agent may write."""
 _COMPUTED_FIELDS = frozenset({"clusters", "conditions", "observedGeneration"})

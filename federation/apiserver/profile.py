@@ -3,6 +3,8 @@
 from functools import partial
 
 from cluster.api import gated_fields, versions
+from cluster.api.custom_resource import established
+from cluster.api.problems.kinds import problem_definitions
 from cluster.apiserver.admission.configuration import PluginConfiguration
 from cluster.apiserver.metrics_api import kinds as metrics
 from cluster.apiserver.profile import Profile
@@ -123,6 +125,7 @@ def profile(
             cluster_profiles.definition(),
             backup_schedules.definition(),
             export_definition(),
+            *map(established, problem_definitions()),
         ),
         replaceable=frozenset({cluster_profiles.CLUSTER_PROFILES.group}),
         namespaces=(SYSTEM_NAMESPACE,),

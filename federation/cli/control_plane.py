@@ -16,7 +16,7 @@ from cluster.clock import utc_now
 from cluster.machinery.status_errors import ApiError
 from cluster.problems import exit_code
 from cluster.shell_quoting import export_command
-from cluster.wording import format_columns, pluralize
+from cluster.wording import format_columns, pluralize, printable
 from federation.applications.status.text import status_lines
 from federation.cli.frame import JSON, age, check_federation, print_json, progress_printer, report_errors
 from federation.dns.providers.choose import PROVIDERS
@@ -313,7 +313,7 @@ def status(
     name: str | None, check: bool, details: bool, findings: tuple[str, ...], until: dt.datetime | None, as_json: bool
 ) -> None:
     """
-    Show the status of member clusters, placements and DNS.
+    Show the status of member clusters, placements and DNS, and the problems.
 
     With --check, exits with 1 if something is broken or unreachable, and with 5 if something needs attention.
     """
@@ -340,7 +340,7 @@ def status(
             for line in lines:
                 click.echo(line)
         if check:
-            raise click.exceptions.Exit(exit_code([problem["severity"] for problem in report["problems"]]))
+            raise click.exceptions.Exit(_exit_code(report["problems"]))
         if any(problem.reason == HostReason.STORES_DIFFER for problem in state.problems):
             raise click.exceptions.Exit(1)  # the report may come from either store
 
@@ -361,12 +361,21 @@ def _acknowledge(home: Home, findings: Sequence[str], until: dt.date | None, as_
         click.echo(f"Acknowledged{f' until {until}' if until else ''}: {', '.join(findings)}.")
 
 
+def _exit_code(problems: Sequence[dict[str, str]]) -> int:
+    return exit_code([problem["severity"] for problem in problems if not problem["acknowledged"]])
+
+
 def format_problems(problems: Sequence[dict[str, str]]) -> Iterator[str]:
     for problem in problems:
-        yield f"{problem['severity'].capitalize()}: {problem['message']}"
+        if problem["acknowledged"]:
+            yield f"Acknowledged: {printable(problem['message'])}"
+            continue
+        yield f"{problem['severity'].capitalize()}: {printable(problem['message'])}"
         if problem["command"]:
-            yield f"  Next step: {problem['command']}"
-    if not exit_code([problem["severity"] for problem in problems]):
+            yield f"  Next step: {printable(problem['command'])}"
+        if problem["remedy"]:
+            yield f"  {problem['remedy']}"
+    if not _exit_code(problems):
         yield "Nothing needs attention."
 
 
@@ -396,14 +405,9 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
         hanse = ", ".join(filter(None, (cluster["hanseVersion"], agent)))
         rows.append((cluster["name"], phase, cluster["version"], ready, age(cluster["since"], now), hanse))
     yield from format_columns(rows)
-    yield from (f"Warning: {entry['blocked']}." for entry in report["clusters"] if entry.get("blocked"))
     for entry in report["clusters"]:
         if entry.get("maintenance"):
             yield f"The maintenance of {entry['name']} {entry['maintenance']}."
-    for fault in filter(None, (entry.get(key) for entry in report["clusters"] for key in ("credentials", "outdated"))):
-        yield f"{fault['message'][0].upper()}{fault['message'][1:]}. To repair that, run `{fault['command']}`."
-    for hold in report.get("holds") or ():
-        yield f"The failover of {hold['cluster']} is held: {hold['message']}. To release it, run `{hold['command']}`."
     placed = report["placements"]
     yield (
         f"Placements: {pluralize(placed['total'], 'object')}; {placed['applied']} applied, "
@@ -417,13 +421,12 @@ def format_status(report: dict[str, Any], now: dt.datetime, *, details: bool = F
         yield f"Deleted: {kept['what']}; to undo that before {kept['expires']}:"
         yield f"  federate retained restore {kept['name']}"
     yield from status_lines(report.get("data") or (), now, details=details)
-    yield from (f"Warning: {warning}" for warning in report.get("dataWarnings") or ())
     dns = report["dns"]
     yield (
         f"DNS: {pluralize(dns['records'], 'record')} of {pluralize(dns['recordSets'], 'Service')}; "
         f"{dns['stale']} stale, {dns['failing']} failed to publish"
     )
-    yield from (f"Warning: {warning}." for warning in report.get("dnsWarnings") or ())
+    yield from format_problems(report["problems"])
 
 
 @click.command()

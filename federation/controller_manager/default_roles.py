@@ -8,6 +8,7 @@ import asyncio
 from cluster.api import resources
 from cluster.api.acme.kinds import certificates_in
 from cluster.api.cluster_roles import aggregated_rules
+from cluster.api.problems.kinds import CHECKS, PROBLEMS
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -18,6 +19,7 @@ from federation.caches.templates import MAX_BACKOFF
 from federation.multicluster.kinds import EXPORTS
 
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
+BINDINGS = resources.named("clusterrolebindings.rbac.authorization.k8s.io")
 _POLICIES = (
     own.DATA_OPERATIONS,
     own.DNS_POLICIES,
@@ -26,8 +28,18 @@ _POLICIES = (
     own.PROTECTED_APPLICATIONS,
     own.SCALING_SCHEDULES,
 )
+_READS = ["get", "list", "watch"]
+_FOR_EVERYONE = "system:federation:view-problem-checks"
+"""Without it, a tenant could not tell an empty list of problems from one that is not kept current."""
+_BINDING = {
+    "apiVersion": CLUSTER_ROLES.api_version,
+    "kind": "ClusterRoleBinding",
+    "metadata": {"name": _FOR_EVERYONE},
+    "roleRef": {"apiGroup": CLUSTER_ROLES.group, "kind": "ClusterRole", "name": _FOR_EVERYONE},
+    "subjects": [{"apiGroup": CLUSTER_ROLES.group, "kind": "Group", "name": "system:authenticated"}],
+}
 _RULES = {
-    "view": (["get", "list", "watch"], (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS, certificates_in(GROUP))),
+    "view": (_READS, (*_POLICIES, own.DNS_RECORD_SETS, own.PLACEMENTS, certificates_in(GROUP))),
     "edit": (["create", "delete", "deletecollection", "patch", "update"], _POLICIES),
 }
 DEFAULT_ROLES: dict[str, Object] = {
@@ -39,6 +51,12 @@ DEFAULT_ROLES: dict[str, Object] = {
         ],
     }
     for role, (verbs, kinds) in _RULES.items()
+} | {
+    name: {"labels": labels, "rules": [{"apiGroups": [kind.group], "resources": [kind.plural], "verbs": _READS}]}
+    for name, kind, labels in (
+        ("system:federation:view-problems", PROBLEMS, {"rbac.authorization.k8s.io/aggregate-to-view": "true"}),
+        (_FOR_EVERYONE, CHECKS, {}),
+    )
 }
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 """Annotation that, set to "false", lets an administrator change a default role."""
@@ -76,5 +94,7 @@ class DefaultRoles:
         else:
             return
         if rules != (role.get("rules") or []):
+            if key.name == _FOR_EVERYONE:
+                await self._client.apply(BINDINGS, _BINDING, field_manager="federation-roles")
             applied = {"apiVersion": CLUSTER_ROLES.api_version, "kind": "ClusterRole", "metadata": metadata}
             await self._client.apply(CLUSTER_ROLES, {**applied, "rules": rules}, field_manager="federation-roles")

@@ -18,6 +18,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.notifications.receivers import NAME as RECEIVERS, reaches_a_person
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.controllers.member_sync.deletion_brake import DELETIONS_WAIT
@@ -33,6 +34,7 @@ from federation.membership.member_clients import Member, MemberClients, MemberEr
 from federation.membership.peer_probes import peer_votes
 from federation.membership.probe import Prober
 from federation.membership.remedies import restarts_only_services
+from federation.membership.reported_problems import HAS_RECEIVER, collect_problems
 from federation.membership.tokens import renewal_time
 from federation.membership.trust import bundle_in, succeeds, with_bundle
 
@@ -75,6 +77,7 @@ class ClusterStatusController:
         self._prober = Prober()
         self._health: dict[str, Health] = {}
         self._facts: dict[str, Object] = {}
+        self._problems: dict[str, Object] = {}
         self._due: dict[str, float] = {}
         """When each member's facts are next collected."""
         self._isolation = Isolation()
@@ -173,7 +176,7 @@ class ClusterStatusController:
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
         present = self._present()
         push = {name for name, cluster in present.items() if not is_pull(cluster)}
-        for known in (self._health, self._facts, self._due, self._collectors):
+        for known in (self._health, self._facts, self._problems, self._due, self._collectors):
             for name in [name for name in known if name not in present]:
                 del known[name]
         for beats in (self._heartbeats, self._excuses):
@@ -333,6 +336,9 @@ class ClusterStatusController:
             if first and name in self._health:
                 await self._update_status(name)
         await self._keep_access(name)
+        with contextlib.suppress(MemberError):  # logged above
+            known = {**cluster, "status": {**(cluster.get("status") or {}), **self._facts.get(name, {})}}
+            self._problems[name] = await collect_problems(self._member(cluster).client, known)
 
     async def _keep_access(self, name: str) -> None:
         if (cluster := self.clusters.get(Key("", name))) is None or (secret := self._secret(cluster)) is None:
@@ -374,7 +380,7 @@ class ClusterStatusController:
         wanted = status_of(
             before,
             current,
-            self._facts.get(name),
+            self._facts.get(name, {}) | self._problems.get(name, {}),
             now,
             offline_since=format_time(utc_now() - dt.timedelta(seconds=backdating)),
             outage_start=confirmed_start(cluster),
@@ -384,6 +390,9 @@ class ClusterStatusController:
         )
         if agent := versions.agent_version(cluster, self._heartbeat(name)):
             wanted[versions.AGENT] = agent
+        has_receiver = reaches_a_person(self.secrets.get(Key(SYSTEM_NAMESPACE, RECEIVERS)))
+        if has_receiver or HAS_RECEIVER in before:
+            wanted[HAS_RECEIVER] = has_receiver
         if wanted == before or {**before, "lastProbeTime": None} == {**wanted, "lastProbeTime": None}:
             return True
         try:

@@ -1,12 +1,15 @@
-"""Implements `federate status --acknowledge`."""
+"""Implements `federate status --acknowledge`, for a finding that changes an application's state and for a problem."""
 
 import datetime as dt
 from collections.abc import Collection
 
+from cluster.api.problems import kinds
+from cluster.api.problems.records import place_of
 from cluster.api.resources import CONFIG_MAPS
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.data.applications.selection import list_all
+from cluster.notifications.listing import read_problems
 from cluster.waiting import Wait
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import PLACEMENTS
@@ -20,14 +23,21 @@ _EFFECT_SECONDS = 30.0
 async def acknowledge(api: ApiClient, findings: Collection[str], until: dt.date | None) -> None:
     """Record the acknowledgments, and wait until the statuses reflect them. Raises WrongInputError or ApiError."""
     stored = await get_or_none(api, CONFIG_MAPS, ACKNOWLEDGED, SYSTEM_NAMESPACE)
-    known = {*await _open_findings(api), *((stored or {}).get("data") or ())}
+    problems = (await read_problems(api)).problems
+    places = [place_of(each) for each in problems if place_of(each)[1].name in each.remedy]  # it offers this command
+    listed = {key.name: (resource, key) for resource, key in places}
+    known = {*await _open_findings(api), *((stored or {}).get("data") or ()), *listed}
     if unknown := sorted(set(findings) - known):
         raise WrongInputError(
             f"there is no finding {', '.join(unknown)}",
             why=f"these can be acknowledged: {', '.join(sorted(known)) or 'none'}",
             next_step="`federate status --check` shows the command for each.",
         )
-    data = dict.fromkeys(findings, until.isoformat() if until else "")
+    change = {"metadata": {"annotations": {kinds.ACKNOWLEDGED: (until or dt.date.max).isoformat()}}}
+    for resource, key in (listed[name] for name in findings if name in listed):
+        await api.patch(resource, key.name, change, namespace=key.namespace)
+    if not (data := dict.fromkeys(set(findings) - listed.keys(), until.isoformat() if until else "")):
+        return
     if stored is None:
         await api.create(CONFIG_MAPS, {"metadata": {"name": ACKNOWLEDGED}, "data": data}, namespace=SYSTEM_NAMESPACE)
     else:

@@ -11,13 +11,15 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from cluster.api.resources import LEASES, Resource
+from cluster.api.resources import LEASES, SECRETS, Resource
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.data.applications.selection import list_all
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.notifications.listing import read_problems
+from cluster.notifications.receivers import NAME as RECEIVERS
 from cluster.pki.authority import PkiError
 from cluster.problems import Problem, most_urgent_first, reported_fields
 from cluster.waiting import Wait
@@ -46,9 +48,12 @@ from federation.membership.taints import as_text
 from federation.membership.turns import describe_turn, turn_of
 from federation.membership.versions import AGENT, MEMBER, upgrade_problem
 from federation.placement.status.holds import holds_of
-from federation.problems.find import CERTIFICATES, Observed, find_problems
+from federation.problems.find import CERTIFICATES, Observed
+from federation.problems.status import current_problems
 
 START_SECONDS = 45.0
+FIRST_CHECK_SECONDS = 10.0
+"""How long the status waits for the first list of problems, which follows shortly after `init`."""
 SETTLE_SECONDS = 0.5
 """How long a service must keep running after it is ready."""
 
@@ -251,13 +256,19 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
         "hosts": list(state.hosts),
     }
     try:
-        async with asyncio.timeout(10), client(home) as api:
+        async with asyncio.timeout(10 + FIRST_CHECK_SECONDS), client(home) as api:
+            async with asyncio.timeout(10):
+                listed = await read_problems(api)
+            wait = Wait(FIRST_CHECK_SECONDS, 0.25)
+            while listed.time is None and await wait.pause():
+                listed = await read_problems(api)
             clusters, placements, wide, records, certificates = await asyncio.gather(
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet")),
                 list_all(api, CERTIFICATES),
             )
             deletions, data = await read_deletions(api), await read_states(api, placements)
             silent = silent_controller(await get_or_none(api, LEASES, LEASE_NAME, SYSTEM_NAMESPACE), utc_now())
+            receivers = await get_or_none(api, SECRETS, RECEIVERS, SYSTEM_NAMESPACE) or {}
     except (ApiError, TimeoutError) as error:
         raise unreachable_error(home, description, error, state.problems) from error
     report["clusters"] = [_cluster(cluster) for cluster in clusters]
@@ -276,12 +287,12 @@ async def status(home: Home, state: ControlPlaneState) -> dict[str, Any]:
     report["deletions"] = [summary_of(deletion) for deletion in deletions if deletion.is_kept]
     report["dns"] = _dns(records)
     report["dnsWarnings"] = warnings_in(records)
-    observed = Observed(
-        clusters, [*placements, *wide], records, certificates, deletions, data, silent_controller=silent
-    )
+    observed = Observed(clusters, [*placements, *wide], records, certificates, deletions, data, name=home.name)
+    observed = observed._replace(key_warnings=report["dataWarnings"], receivers=receivers)
     report["problems"] = [
-        reported_fields(problem) | {"ofControlPlane": problem in state.problems}
-        for problem in most_urgent_first([*state.problems, *find_problems(observed, utc_now())])
+        reported_fields(problem)
+        | {"ofControlPlane": problem in state.problems, "acknowledged": problem.acknowledged, "since": problem.since}
+        for problem in most_urgent_first([*state.problems, *current_problems(observed, listed, silent, utc_now())])
     ]
     return report
 

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from cluster.api import resources
+from cluster.api.problems import kinds as problems
 from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -64,6 +65,7 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
         "dnspolicies",
         "clusterdnspolicies",
         "protectedapplications",
+        "dataoperations",
     ]
     return [
         (
@@ -83,7 +85,10 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
                 "rules": [
                     {"apiGroups": [CLUSTERS.group], "resources": [CLUSTERS.plural], "verbs": reads},
                     {"apiGroups": [GROUP], "resources": shown, "verbs": reads},
-                    {"apiGroups": [""], "resources": ["pods", "services"], "verbs": reads},
+                    {"apiGroups": [""], "resources": ["pods", "services", "namespaces"], "verbs": reads},
+                    {"apiGroups": ["networking.k8s.io"], "resources": ["ingresses"], "verbs": ["get"]},
+                    {"apiGroups": ["gateway.networking.k8s.io"], "resources": ["httproutes"], "verbs": ["get"]},
+                    {"apiGroups": [problems.GROUP], "resources": ["*"], "verbs": reads},
                 ],
             },
         ),

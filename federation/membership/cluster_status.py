@@ -28,6 +28,7 @@ _READY = {
     SUSPECT: ("Unknown", "ProbesMissed"),
 }
 _UNREACHABLE = ("False", "ClusterNotReachable")
+KEPT_OUTAGES = 5
 OWN_CONDITIONS = frozenset({"Ready", "Offline", "Isolated", "DeletionsWait"})
 """Condition types that the federation manages. Other conditions are preserved."""
 ISOLATED = (
@@ -85,7 +86,11 @@ def status_of(
         ready["lastTransitionTime"] = outage_start  # the confirmation refers to it
     managed = OWN_CONDITIONS | {entry["type"] for entry in wanted}
     wanted += [entry for entry in before.get("conditions") or () if entry["type"] not in managed]
-    return {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
+    result = {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
+    if not gone and (lost := known.get("Ready", {})).get("status") == "False" and "lastTransitionTime" in lost:
+        outage = {"startTime": lost["lastTransitionTime"], "endTime": now}
+        result["outages"] = [*(before.get("outages") or ()), outage][-KEPT_OUTAGES:]
+    return result
 
 
 def _ready_condition(cluster: Object) -> Object:

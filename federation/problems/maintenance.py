@@ -11,9 +11,10 @@ from cluster.problems import Problem
 from federation.membership.health import UNREACHABLE
 from federation.membership.isolation.holds import outage_start
 from federation.membership.turns import REMEDY, Phase, Turn, describe_turn, turn_of
+from federation.problems.members import member_ref
 
 STALLED_SECONDS = {Phase.LEAVING: 3600, Phase.GRANTED: 6 * 3600, Phase.RETURNING: 3600}
-_OF_MEMBER = ("MemberLost", "MemberNotReady")
+_OF_MEMBER = ("MemberLost", "MemberNotReady", "MemberProblemsUnknown")
 _OF_OUTAGE = ("ApplicationDown", "FailoverBlocked", "FailoverWaits", "NodeMissing")
 _OF_REDUNDANCY = ("FailoverWouldFail", "ObjectiveMissed")
 _OF_STANDBY = ("ReplicaNotFresh", "DrillOverdue")
@@ -26,16 +27,16 @@ def of_maintenance(clusters: Sequence[Object], now: dt.datetime) -> Iterator[Pro
     for cluster in clusters:
         if (turn := turn_of(cluster)) is None or cluster["status"].get("phase") == UNREACHABLE:
             continue
-        name = name_of(cluster)
+        name, about = name_of(cluster), member_ref(name_of(cluster))
         message = f"The maintenance of {name} {describe_turn(turn)}."
         if turn.phase == Phase.FAILED:
-            yield Problem("MaintenanceFailed", message, "federate status --details", subject=name)
+            yield Problem("MaintenanceFailed", message, "federate status --details", subject=name, about=about)
         elif turn.is_active and turn.seconds_in_phase(now) > STALLED_SECONDS[turn.phase]:
             message += f" Since {turn.phase_time}, no other member can be maintained."
             has_remedy = turn.request.startswith(REMEDY) and turn.phase != Phase.RETURNING
             ending = f"kubectl delete clusterremedy {turn.request.removeprefix(REMEDY)}"
             command = ending if has_remedy else f"provision status {name}"
-            yield Problem("MaintenanceStalled", message, command, subject=name)
+            yield Problem("MaintenanceStalled", message, command, subject=name, about=about)
 
 
 def quiet_expected(
@@ -85,7 +86,8 @@ def _as_one(problems: list[Problem], member: str, host: str, without_standby: Co
 
     def is_explained(problem: Problem) -> bool:
         return (
-            problem.key == ("HostDown", host, "")
+            problem.is_explained
+            or problem.key == ("HostDown", host, "")
             or (problem.reason in _OF_REDUNDANCY and problem.subject in without_standby)
             or (problem.reason in _OF_STANDBY and problem.occurrence == member)
         )

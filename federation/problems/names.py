@@ -1,11 +1,17 @@
-"""The problems of clusters that cannot serve a DNS name. Pure."""
+"""The problems of DNS names and of their certificates. Pure."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+from cluster.acme.conditions import condition_in
+from cluster.api.acme.kinds import ISSUING, READY, UP_TO_DATE
+from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, key_of
-from cluster.problems import Problem, Severity
+from cluster.problems import Problem, Ref, Severity
 from federation.dns.cluster_problems import NOT_RUNNING, NOT_SERVING, problems_in
+from federation.dns.public_addresses import PUBLIC
+from federation.dns.routes import display_name, route_of
 from federation.placement.status.conditions import number
+from federation.problems.wording import MINUTE
 
 DELAY_SECONDS = 900.0
 """Longer than a rollout or a reboot usually takes."""
@@ -19,7 +25,7 @@ def of_names(record_sets: Iterable[Object], placements: Iterable[Object], others
     has no ready Pod. `others` are the problems found so far, of which an application's outage explains its names.
     """
     lacking = {(key_of(each).namespace, cluster) for each in placements for cluster in _without_pods(each)}
-    down = {problem.subject.partition("/")[0] for problem in others if problem.reason == "ApplicationDown"}
+    down = {each.about.namespace for each in others if each.about and each.reason == "ApplicationDown"}
     problems = {}
     for record_set in record_sets:
         namespace = key_of(record_set).namespace
@@ -28,13 +34,22 @@ def of_names(record_sets: Iterable[Object], placements: Iterable[Object], others
             problems[found.name, found.cluster] = Problem(
                 "NameNotServed",
                 f"Member cluster {found}.",
+                "federate dns status",
                 subject=found.name,
+                about=_owner(record_set),
+                cause=found.reason,
                 severity=Severity.INFO if is_intended else Severity.WARNING,
                 delay=DELAY_SECONDS,
                 occurrence=found.cluster,
                 is_explained=is_intended or namespace in down,
             )
     return list(problems.values())
+
+
+def _owner(record_set: Object) -> Ref:
+    """Return the Service, Ingress or HTTPRoute that has the names."""
+    kind, key = route_of(key_of(record_set)) or ("Service", key_of(record_set))
+    return Ref(kind, *key)
 
 
 def _without_pods(placement: Object) -> set[str]:
@@ -45,3 +60,30 @@ def _without_pods(placement: Object) -> set[str]:
         name for name, each in statuses.items() if number(each, "replicas") and not number(each, "readyReplicas")
     )
     return placed & {*(placement["spec"].get("stoppedIn") or ()), *unready}
+
+
+def of_record_set(record_set: Object) -> Iterator[Problem]:
+    name, about = display_name(str(key_of(record_set))), _owner(record_set)
+    conditions = (record_set.get("status") or {}).get("conditions") or ()
+    if errors := [entry.get("message") or entry["type"] for entry in conditions if entry.get("status") == "False"]:
+        message = f"The DNS records of {name} cannot be published: {'; '.join(errors)}."
+        yield Problem("DNSNotPublished", message, "federate dns status", subject=name, about=about, delay=2 * MINUTE)
+    if private := condition_in(record_set, PUBLIC):
+        message = f"{name}: {private['message']}."
+        yield Problem("PrivateAddress", message, "federate dns status", subject=name, about=about, delay=5 * MINUTE)
+
+
+def of_certificate(certificate: Object, resource: Resource) -> Iterator[Problem]:
+    """Each new attempt has the reason Issuing for a while, so that must not end the incident."""
+    key, condition = key_of(certificate), condition_in(certificate, UP_TO_DATE)
+    if condition.get("status") == "False":
+        is_valid = condition_in(certificate, READY).get("status") == "True"
+        yield Problem(
+            "RenewalFailed",
+            f"Certificate {key} is not {'renewed' if is_valid else 'issued'}: {condition.get('message')}.",
+            f"kubectl -n {key.namespace} describe {resource.qualified} {key.name}",
+            subject=str(key),
+            about=Ref(resource.kind, *key),
+            severity=Severity.INFO if condition.get("reason") == ISSUING else Severity.WARNING,
+            delay=15 * MINUTE,
+        )

@@ -21,11 +21,15 @@ from typing import Any, Self
 import orjson
 from aiohttp import web
 
+from cluster.api.problems import kinds as problem_kinds
+from cluster.api.problems.records import object_of, place_of
 from cluster.api.resources import Resource
 from cluster.client.kubeconfig import ClientConfig
+from cluster.clock import utc_now
 from cluster.machinery.decode import decode_body
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, InternalError, NotFound, TooManyRequests, Unauthorized
+from cluster.machinery.timestamps import format_time
 from cluster.version import VERSION_FIELD
 from tests.fakes.member.peculiarities import WRITES, Peculiarities
 from tests.fakes.member.requests import WATCH_SECONDS, Api, NoSuchPath, json_answer, require_method
@@ -188,6 +192,8 @@ class FakeMember:
         if path.endswith("/selfsubjectaccessreviews"):  # every client is a tenant, because there is no authorizer
             asked = orjson.loads(await request.read())["spec"]["resourceAttributes"]["verb"]
             return json_answer(orjson.dumps({"status": {"allowed": asked not in ("impersonate", "escalate")}}))
+        if path.startswith(f"/apis/{problem_kinds.GROUP}/") and not self.api.serves(problem_kinds.CHECKS):
+            return json_answer(orjson.dumps(self._problem_list(path.split("/")[4])))
         if method == "GET":
             document = self.api.document(path, request.headers.get("Accept", ""))
             if document is not None:
@@ -219,6 +225,12 @@ class FakeMember:
         if behaves.losing_answers and random.random() < behaves.losing_answers and request.transport is not None:
             request.transport.abort()
         return response
+
+    def _problem_list(self, plural: str) -> Object:
+        """Answer for the evaluator that the member does not run."""
+        if plural == problem_kinds.CHECKS.plural:
+            return {"status": {"time": self.behaves.last_check or format_time(utc_now())}}
+        return {"items": [object_of(each) for each in self.behaves.problems if place_of(each)[0].plural == plural]}
 
     def _authenticate(self, token: str) -> None:
         expected = self.behaves.token

@@ -248,6 +248,44 @@ spec:
                     namespace: {type: string, maxLength: 253}
                     name: {type: string, maxLength: 253}
                     replicas: {type: integer, minimum: 0}
+              problems:
+                type: object
+                description: The member's critical problems, and those of its workloads. Read every 30 seconds.
+                properties:
+                  unknown: {type: string, maxLength: 500, description: Why the member may have other problems.}
+                  omitted: {type: integer, minimum: 0, description: The number of critical problems that are not listed.}
+                  items:
+                    type: array
+                    maxItems: 50
+                    items:
+                      type: object
+                      required: [reason, message]
+                      properties:
+                        reason: {type: string, maxLength: 63, pattern: '^[A-Za-z0-9]*$'}
+                        cause: {type: string, maxLength: 63, pattern: '^[A-Za-z0-9]*$'}
+                        message: {type: string, maxLength: 500}
+                        id: {type: string, maxLength: 63, description: The name of the member's object for it.}
+                        about:
+                          type: object
+                          required: [kind]
+                          properties:
+                            kind: {type: string, maxLength: 63}
+                            namespace: {type: string, maxLength: 63}
+                            name: {type: string, maxLength: 253}
+                        isUrgent: {type: boolean, description: 'It is critical, and no other problem explains it.'}
+                        isDue: {type: boolean, description: It has outlasted its delay.}
+                        isExplained: {type: boolean, description: Another problem has caused it.}
+              hasReceiver: {type: boolean, description: The federation sends the member's critical problems to a receiver.}
+              outages:
+                type: array
+                maxItems: 5
+                description: The last periods in which the member was Unreachable, once they have ended.
+                items:
+                  type: object
+                  required: [startTime, endTime]
+                  properties:
+                    startTime: {type: string, format: date-time}
+                    endTime: {type: string, format: date-time}
               remedies:
                 type: array
                 maxItems: 64

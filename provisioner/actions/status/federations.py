@@ -43,6 +43,7 @@ def summarize_federation(name: str, report: Mapping[str, Any]) -> Summary:
     problems = [
         Advice(problem["command"] or command, problem["message"])
         for problem in report["problems"]
-        if problem["severity"] != "info" and not problem["ofControlPlane"]  # the caller checks the hosts itself
+        if problem["severity"] != "info" and not problem["acknowledged"]
+        if not problem["ofControlPlane"]  # the caller checks the hosts itself
     ]
     return Summary(FEDERATION, name, Health.UNHEALTHY if stopped else Health.HEALTHY, (*faults, *problems))

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.problems import Problem
 from cluster.version import VERSION
 
 WRITES = frozenset({"create", "update", "patch", "apply", "delete", "deletecollection"})
@@ -74,6 +75,10 @@ class Peculiarities:
     """Number of generated, static Ready nodes with 8 cores and 32 Gi each."""
     zones: tuple[str, ...] = ("a", "b", "c")
     region: str = ""
+    problems: Collection[Problem] = ()
+    """What the member lists, unless a test installs the kinds."""
+    last_check: str = ""
+    """When it last checked for problems. By default, it just has."""
 
     def serves(self, group: str, version: str) -> bool:
         return group not in self.without_groups and f"{group}/{version}" not in self.without_groups

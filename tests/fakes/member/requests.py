@@ -99,6 +99,9 @@ class Api:
             self._by_path = {(resource.group, resource.version, resource.plural): resource for resource in served}
         return self._by_path
 
+    def serves(self, resource: Resource) -> bool:
+        return (resource.group, resource.version, resource.plural) in self._resources()
+
     def document(self, path: str, accept: str) -> Document | None:
         """Return the discovery document for a path, or None if there is none."""
         if self._discovery is None:

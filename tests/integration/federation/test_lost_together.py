@@ -40,7 +40,7 @@ def test_command_in_the_status_releases_the_failover(operator: Endpoint, tmp_pat
         for name in ("east", "north"):
             members[name].running.send_signal(signal.SIGSTOP)
             stack.callback(members[name].running.send_signal, signal.SIGCONT)
-        hold = r"The failover of east is held: .* no backup bucket .* run `federate (confirm-lost east north)`"
+        hold = r"of member cluster east is held: .* no backup bucket .*\n.*: federate (confirm-lost east north)\n"
         command = eventually(lambda: re.search(hold, run("status")), "the status names the hold")[1]
         assert "not found" in run("confirm-lost", "east", "south", code=2)
         wait_for_output(members["west"].endpoint, "2", *REPLICAS)

@@ -198,7 +198,7 @@ def test_status_formats_ages_and_counts_for_humans() -> None:
     cluster |= {"nodes": {"ready": 2, "total": 2}, "since": "2026-12-01T10:00:00Z"}
     placements = {"total": 1, "applied": 1, "pending": 0, "conflict": 0, "failed": 0, "deleting": 0}
     found: dict[str, Any] = {"name": "demo", "server": "https://192.0.2.1", "dnsZone": "fed.example.com"}
-    found |= {"services": {}, "hosts": []}
+    found |= {"services": {}, "hosts": [], "problems": []}
     found |= {"clusters": [cluster], "placements": placements}
     found["dns"] = {"records": 2, "recordSets": 1, "stale": 0, "failing": 0}
     shown = list(format_status(found, dt.datetime(2026, 12, 1, 10, 4, 30, tzinfo=dt.UTC)))
@@ -229,12 +229,19 @@ def test_interactive_destroy_requires_typing_the_name() -> None:
 
 
 def test_check_prints_each_problem_with_its_next_step() -> None:
-    moved = {"severity": "info", "message": "shop/db runs in west.", "command": ""}
-    held = {"severity": "critical", "message": "The failover is held.", "command": "federate confirm-lost east"}
-    assert list(format_problems([moved])) == ["Info: shop/db runs in west.", "Nothing needs attention."]
-    assert list(format_problems([held])) == [
-        "Critical: The failover is held.",
+    empty = {"command": "", "remedy": "", "acknowledged": ""}
+    moved = empty | {"severity": "info", "message": "shop/db runs in west."}
+    accepted = empty | {"severity": "warning", "message": "It has no receiver.", "acknowledged": "2030-01-01"}
+    held = empty | {"severity": "critical", "message": "It is held.", "command": "federate confirm-lost east"}
+    assert list(format_problems([moved, accepted])) == [
+        "Info: shop/db runs in west.",
+        "Acknowledged: It has no receiver.",
+        "Nothing needs attention.",
+    ]
+    assert list(format_problems([held | {"remedy": "Check first."}])) == [
+        "Critical: It is held.",
         "  Next step: federate confirm-lost east",
+        "  Check first.",
     ]
 
 

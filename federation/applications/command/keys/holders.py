@@ -89,11 +89,16 @@ def holder_of(secret: Object, urls: Iterable[str] = ()) -> Holder:
 
 async def read_holders(federation: ApiClient) -> list[Holder]:
     """Return all Secrets with a key, also those that no BackupSchedule uses. Raises ApiError."""
+    schedules = await list_all(federation, SCHEDULES)
+    secrets = (await federation.list(SECRETS, field_selector="type!=helm.sh/release.v1"))["items"] or ()
+    return holders_among(schedules, secrets)
+
+
+def holders_among(schedules: Iterable[Object], secrets: Iterable[Object]) -> list[Holder]:
     urls: dict[Key, set[str]] = defaultdict(set)
-    for schedule in await list_all(federation, SCHEDULES):
+    for schedule in schedules:
         if (repository := schedule["spec"]["repository"])["url"].startswith("s3:"):
             urls[Key(schedule["metadata"]["namespace"], repository["secretName"])].add(repository["url"])
-    secrets = (await federation.list(SECRETS, field_selector="type!=helm.sh/release.v1"))["items"] or ()
     return [
         holder_of(secret, urls[key_of(secret)])
         for secret in sorted(secrets, key=key_of)

@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import NotFound
 from cluster.notifications.receivers import NAME
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.errors import FederateError
-from federation.problems.reporter import DATA_PROTECTED
+from federation.problems.metrics import DATA_PROTECTED
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.data_history import running_application
 from tests.federations.simulated.data_sites import NAME as SCHEDULE, NAMESPACE
@@ -86,7 +86,7 @@ async def test_a_test_message_has_a_result_for_each_receiver_even_if_the_record_
         await asyncio.sleep(30)
         assert (errors["webhook"], errors["alertmanager"]) == ("", "cannot connect to it")
         assert "the key must be" in errors["mail"]
-        assert listener.told() == [("firing", "Test", "")]
+        assert sorted(listener.told()) == [("firing", "ReceiverInvalid", "Receiver mail"), ("firing", "Test", "")]
 
 
 async def test_commands_that_ask_for_a_test_message_together_each_get_a_result(stack):

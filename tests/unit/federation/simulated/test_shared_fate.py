@@ -89,7 +89,7 @@ async def test_a_local_federation_and_a_foreign_host_need_attention_until_they_a
 
     with pytest.raises(WrongInputError) as raised:
         await acknowledge(app.api, ["host.other.test"], None)
-    assert raised.value.why.endswith("host.shop.example.test, local-federation")
+    assert "acknowledged: host.shop.example.test, local-federation, noreceiver-" in raised.value.why
     await acknowledge(app.api, ["host.shop.example.test", "local-federation"], utc_now().date())
     assert await needs_attention(app) == set()
     await acknowledge(app.api, ["local-federation"], utc_now().date() - dt.timedelta(days=1))
