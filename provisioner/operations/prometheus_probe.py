@@ -21,8 +21,6 @@ class Monitoring:
     targets: int = 0
     down: tuple[str, ...] = ()
     """`job host: error` for each target whose last scrape failed."""
-    alerts: tuple[str, ...] = ()
-    """A message for each firing alert."""
 
 
 async def readiness(api: str, tls: ssl.SSLContext) -> str:
@@ -32,7 +30,7 @@ async def readiness(api: str, tls: ssl.SSLContext) -> str:
 
 async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
     """
-    Query all targets and alerts.
+    Query all targets.
 
     Args:
         api: The URL of an apiserver.
@@ -41,13 +39,7 @@ async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
     fault, text = await _get(f"{api}{PATH}/api/v1/targets?state=active", tls)
     if fault:
         return Monitoring(fault)
-    _, alerts = await _get(f"{api}{PATH}/api/v1/alerts", tls)
     try:
-        firing = sorted(
-            f"{alert['labels']['alertname']}: {alert['annotations'].get('summary', '')}"
-            for alert in (json.loads(alerts)["data"]["alerts"] if alerts else ())
-            if alert["state"] == "firing"
-        )
         targets = json.loads(text)["data"]["activeTargets"]
         down = sorted(
             f"{target['labels']['job']} {target['labels'].get('instance', '')}: {target['lastError']}"
@@ -56,7 +48,7 @@ async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
         )
     except (ValueError, KeyError, TypeError) as error:
         return Monitoring(f"cannot parse its response: {error!r}")
-    return Monitoring("", len(targets), tuple(down), tuple(firing))
+    return Monitoring("", len(targets), tuple(down))
 
 
 async def _get(url: str, tls: ssl.SSLContext) -> tuple[str, str]:

@@ -1,11 +1,8 @@
-"""The health port of the controller manager, as `provision status` and the API server's metrics proxy read it."""
+"""The health port of the controller manager, as the API server's metrics proxy reads it."""
 
-import asyncio
 import ssl
-import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -16,18 +13,8 @@ from cluster.apiserver.router import route
 from cluster.client import progress
 from cluster.client.health_server import HealthServer, server_context, serving
 from cluster.machinery.status_errors import ServiceUnavailable
-from provisioner.actions.status.controllers import read_stuck_controllers
-from provisioner.actions.status.model import ClusterStatus, HostStatus
-from provisioner.actions.status.text import status_lines
 from tests.integration.conftest import server_options
 from tests.ports import free_ports
-
-
-class LocalTransport:
-    async def run(self, argv: Sequence[str], *, stdin: bytes) -> Any:
-        pipe = asyncio.subprocess.PIPE
-        process = await asyncio.create_subprocess_exec(sys.executable, *argv[1:], stdin=pipe, stdout=pipe, stderr=pipe)
-        return SimpleNamespace(stdout=(await process.communicate(stdin))[0].decode())
 
 
 @pytest.fixture
@@ -42,18 +29,6 @@ async def health_port(tmp_path: Path) -> AsyncIterator[tuple[int, str]]:
     context = server_context(Path(certificate), Path(key), None)
     async with serving(server, host="127.0.0.1", port=0, context=context) as port:
         yield port, str(certificate)
-
-
-async def test_status_names_a_stuck_controller(health_port: tuple[int, str], monkeypatch: pytest.MonkeyPatch) -> None:
-    with progress.tracked("garbage-collector") as collector, collector.working():
-        assert await read_stuck_controllers(LocalTransport(), *health_port) == []
-        monkeypatch.setattr(progress, "STUCK_SECONDS", 1e-9)
-        with progress.tracked("idle"):
-            stuck = await read_stuck_controllers(LocalTransport(), *health_port)
-
-    host = HostStatus("m1", "10.0.0.2", ["control_plane"], "running", stuck_controllers=stuck)
-    lines = status_lines(ClusterStatus("dev", "cluster", "local", False, [], [host]))
-    assert any(line.startswith("m1: stuck controllers: garbage-collector. ") for line in lines)
 
 
 async def test_api_server_proxies_metrics_of_verified_services(health_port: tuple[int, str]) -> None:

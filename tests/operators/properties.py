@@ -84,7 +84,7 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
         status = result.events[-1]
         if "advice" not in status:
             arguments = _without_status(team, status)
-        elif status["advice"] and _needs_second_node(status):
+        elif status["advice"] and _is_accepted(status):
             finding, until = status["advice"][0]["finding"], utc_now() + dt.timedelta(days=1)
             arguments = ["status", team.cluster, f"--acknowledge={finding}", f"--until={until:%Y-%m-%d}"]
         elif status["advice"]:
@@ -100,10 +100,10 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
     raise BadAdviceError(f"the cluster is not healthy after {MAX_ADVICE} advised commands")
 
 
-def _needs_second_node(status: Mapping[str, Any]) -> bool:
-    """A replicated claim on the only node is rightly reported, and the operator accepts that risk."""
-    nodes = [host for host in status["hosts"] if "node" in host["roles"]]
-    return len(nodes) == 1 and status["advice"][0]["finding"].startswith("NoOtherNode.")
+def _is_accepted(status: Mapping[str, Any]) -> bool:
+    """The operator accepts claims without a backup, and a replicated claim on the only node."""
+    finding, nodes = status["advice"][0]["finding"], [host for host in status["hosts"] if "node" in host["roles"]]
+    return bool(finding.startswith("NoBackup.") or (len(nodes) == 1 and finding.startswith("NoOtherNode.")))
 
 
 def _without_status(team: Team, error: Mapping[str, Any]) -> Sequence[str]:

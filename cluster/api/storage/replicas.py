@@ -13,8 +13,9 @@ import msgspec
 
 from cluster import stored_formats
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.machinery.objects import Object, annotations_of, labels_of
+from cluster.machinery.objects import Key, Object, annotations_of, labels_of
 from cluster.machinery.timestamps import parse_time
+from cluster.shell_quoting import shell_command
 
 NAMESPACE, NAME = "kube-system", "hanse-replicas"
 """The ConfigMap with a record for each volume. One write changes the records of all claims that share a Pod."""
@@ -171,6 +172,11 @@ class Survival(NamedTuple):
     message: str
     complete_until: dt.datetime | None = None
     """On the controller manager's clock. None without a complete replica."""
+
+
+def give_up_command(claim: Key, node: str) -> str:
+    """Return the command that continues a claim from its replica, without the writes that only `node` has."""
+    return shell_command("kubectl", "annotate", "pvc", "-n", *claim, f"{GIVE_UP_NODE}={node}")
 
 
 def survival_of(claim: Object) -> Survival | None:

@@ -6,7 +6,8 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from cluster.api.resources import NAMESPACES
-from cluster.controller_manager.problems import alerts, receivers, replicated
+from cluster.controller_manager.problems import alerts, receivers
+from cluster.controller_manager.problems.data import checks as data
 from cluster.controller_manager.problems.hosts import checks as hosts
 from cluster.controller_manager.problems.observed import Check, Kind, NotCheckedError, Observed
 from cluster.machinery.objects import is_being_deleted
@@ -22,7 +23,7 @@ CHECKS: Sequence[Check] = (
 
     alerts.CHECK,
 
-    replicated.CHECK,
+    *data.CHECKS,
 
     receivers.CHECK,
 )

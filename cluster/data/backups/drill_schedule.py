@@ -71,13 +71,6 @@ def is_overdue(drill: Object, now: dt.datetime) -> bool:
     return now > overdue_time(drill["spec"], last, drill["metadata"]["creationTimestamp"])
 
 
-def describe_drill(drill: Object, now: dt.datetime) -> str:
-    text = describe_recovery((drill.get("status") or {}).get("lastRecovery")) + ", and is overdue" * is_overdue(
-        drill, now
-    )
-    return f"{text}. Its last run failed: {failure}" if (failure := failure_of(drill)) else f"{text}."
-
-
 def describe_recovery(recovery: Object | None) -> str:
     """Describe `status.lastRecovery`."""
     if not recovery:

@@ -1,17 +1,22 @@
-"""Choose the schedule from whose backups each lost claim is restored. Pure."""
+"""Choose the schedule from whose backups each lost claim is restored, and say so as a problem. Pure."""
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from cluster.data.applications.contents import is_marked_lost
 from cluster.data.applications.workloads import is_replica_claim
 from cluster.data.backups.history.lines import last_reported
-from cluster.data.kinds import EXCLUDE, GROUP, LOST, MANAGED, RESTORES
-from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
+from cluster.data.kinds import CLAIMS, EXCLUDE, GROUP, LOST, MANAGED, RESTORES
+from cluster.machinery.objects import Key, Object, annotations_of, is_being_deleted, key_of, labels_of, name_of
+from cluster.problems import Problem, Ref, Severity
+from cluster.shell_quoting import shell_command
+from cluster.wording import printable
 
 LABEL = f"{GROUP}/restores-lost-claims"
 """Label of the VolumeRestores that `provision` creates."""
+CLAIM_LOST = "ClaimLost"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +34,7 @@ def plan_restores(lost: Sequence[Object], schedules: Iterable[Object], running: 
     groups: defaultdict[tuple[Key, str], list[Object]] = defaultdict(list)
     obstacles = {}
     for claim in (claim for claim in lost if key_of(claim) not in covered):
-        suitable = [schedule for schedule in by_key.values() if _may_have(schedule, claim)]
+        suitable = [schedule for schedule in by_key.values() if may_have(schedule, claim)]
         usable = [schedule for schedule in suitable if not _has_lost_repository(schedule, lost_keys)]
         if federated := next((s for s in suitable if labels_of(s).get(MANAGED) == "true"), None):
             why = f"a federation manages BackupSchedule {name_of(federated)}; see `federate status`"
@@ -43,6 +48,40 @@ def plan_restores(lost: Sequence[Object], schedules: Iterable[Object], running: 
             # A claim that may have no backup must not hold up the others.
             groups[key_of(chosen), "" if _is_listed(chosen, claim) else name_of(claim)].append(claim)
     return RestorePlan([_restore(by_key[key], claims) for (key, _), claims in groups.items()], obstacles)
+
+
+def marked_loss(claim: Object) -> str:
+    """Return why the claim is marked as lost. The phase Lost does not count, because its volume may return."""
+    if not is_marked_lost(claim) or is_being_deleted(claim):
+        return ""
+    return annotations_of(claim)[LOST].partition(":")[2].strip() or "it is marked as lost"
+
+
+def is_unfinished(restore: Object) -> bool:
+    """Return whether a VolumeRestore is one of lost claims, and has not completed."""
+    return LABEL in labels_of(restore) and (restore.get("status") or {}).get("phase") != "Completed"
+
+
+def loss_problems(
+    lost: Sequence[tuple[Object, str]],
+    cause: str,
+    schedules: Iterable[Object],
+    restores: Iterable[Object],
+    cluster: str,
+) -> Iterator[Problem]:
+    """Yield the problem of each claim. `lost` has the claims, each with the reason why its files are lost."""
+    if not lost:
+        return
+    obstacles = plan_restores([claim for claim, _ in lost], schedules, filter(is_unfinished, restores)).obstacles
+    for claim, why in lost:
+        command, key = shell_command("provision", "backup", "restore-lost", cluster), key_of(claim)
+        remedy = "The command restores its last good backup, and later writes are lost. Do not delete the claim."
+        if obstacle := obstacles.get(key):
+            remedy = f"It cannot be restored: {obstacle}. Restore the data in another way."
+            command, remedy = "", f"{remedy} To start without the data, delete the claim and its Pods."
+        message = printable(f"The files of claim {key} are lost: {why}.")
+        about = Ref(CLAIMS.kind, *key)
+        yield Problem(CLAIM_LOST, message, command, severity=Severity.CRITICAL, about=about, cause=cause, remedy=remedy)
 
 
 def unmark_command(claim: str) -> str:
@@ -63,8 +102,8 @@ def _is_listed(schedule: Object, claim: Object) -> bool:
     return name_of(claim) in (_last(schedule).get("claims") or ())
 
 
-def _may_have(schedule: Object, claim: Object) -> bool:
-    """The repository can have backups that are newer than the schedule's status, which is from an etcd snapshot."""
+def may_have(schedule: Object, claim: Object) -> bool:
+    """Return whether the schedule covers the claim. The repository can have backups that the status lacks."""
     spec, name = schedule["spec"], name_of(claim)
     if key_of(schedule).namespace != key_of(claim).namespace or spec["repository"]["url"] == f"claim:{name}":
         return False

@@ -89,17 +89,6 @@ def is_overdue(schedule: Object, now: dt.datetime) -> bool:
     return now > due + GRACE
 
 
-def problem_of(schedule: Object, now: dt.datetime) -> str:
-    if failure := failure_of(schedule):
-        return f"failed: {failure}"
-    kinds = CONSISTENT, CONTINUOUS, CURRENT, INTACT, COMPLETE
-    if problems := list(filter(None, (failure_of(schedule, kind) for kind in kinds))):
-        return f"needs attention: {' '.join(problems)}"
-    last = last_backup_time(schedule)
-    newest = f"the newest backup is from {last:%Y-%m-%d %H:%M} UTC" if last else "it has no backup"
-    return f"is overdue: {newest}" if is_overdue(schedule, now) else ""
-
-
 def is_active(obj: Object) -> bool:
     """Return whether the controller has work to do for a BackupSchedule, a VolumeRestore or a Drill."""
     is_suspended = obj["spec"].get("suspend") and not obj["spec"].get("finalBackup")

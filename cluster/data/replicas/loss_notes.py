@@ -5,6 +5,7 @@ Each promotion adds its sentences. Only a person, or the comparison of that node
 loss never hides another. Only objects.py writes the annotation, from what the records say.
 """
 
+import re
 from collections.abc import Collection, Iterable
 
 from cluster.api.storage.replicas import Outcome, Record, Term
@@ -12,6 +13,11 @@ from cluster.api.storage.replicas import Outcome, Record, Term
 
 def describe_loss(node: str, successor: str, time: str) -> str:
     return f"The replica on node {successor} has taken the place of node {node}. Writes after {time} may be missing."
+
+
+def entries_of(note: str) -> list[str]:
+    """Return what the note says about each promotion."""
+    return [entry for entry in re.split(r"(?:(?<=may be missing\.)|(?<=has its files\.)) ", note) if entry]
 
 
 def loss_of(term: Term | None) -> str:

@@ -2,7 +2,7 @@
 
 import datetime as dt
 
-from cluster.api.storage.replicas import GIVE_UP_NODE
+from cluster.api.storage.replicas import GIVE_UP_NODE, give_up_command
 from cluster.data.copies.updates import FRESH, NODE_WAIT
 from cluster.data.leases import maintenance
 from cluster.data.replicas.facts import Facts
@@ -47,7 +47,7 @@ def why_not_promote(group: Group, facts: Facts, silence: float) -> str:
 
 
 def request_command(group: Group) -> str:
-    return f"kubectl annotate pvc -n {group.key.namespace} {group.key.name} {GIVE_UP_NODE}={group.node}"
+    return give_up_command(group.key, group.node)
 
 
 def _impossibility(group: Group, facts: Facts) -> str:

@@ -1,7 +1,6 @@
-"""Whether each replicated claim would survive its node, for statuses, metrics and notifications. Pure."""
+"""Whether each replicated claim would survive its node, for the problems, the status and the metrics. Pure."""
 
 import datetime as dt
-import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -20,18 +19,13 @@ from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import RESTORING, SESSION, STANDBY, VOLUME_MOVE, is_drill_namespace
 from cluster.machinery.objects import Key, Object, annotations_of, is_being_deleted, key_of, labels_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
-from cluster.problems import Problem, Severity
 from cluster.wording import printable
 
 NEW, NOT_CHECKED = "New", "NotChecked"
 """The reasons of a claim whose condition is not due yet, and of one whose condition is missing or too old."""
 OVERDUE = OUTDATED + dt.timedelta(seconds=30)
 """The controller writes the time of a replica only every 15 seconds. The web UI has the same limit."""
-WAITS, LACKS_WRITES = "ClaimWaitsForNode", "ClaimMayLackWrites"
-REASONS = (WAITS, LACKS_WRITES)
-"""Those of the problems that notifications report."""
-_WAIT_SECONDS = 300.0
-"""A promotion or a reboot takes less."""
+WAITS = "ClaimWaitsForNode"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,26 +55,32 @@ def needs_replica(claim: Object) -> bool:
     return not (is_ephemeral or is_filling or is_retained(claim) or labels_of(claim).keys() & {STANDBY, SESSION})
 
 
-def local_claims(
+def data_claims(
     claims: Iterable[Object], volumes: Iterable[Object], namespaces: Iterable[Object]
 ) -> Iterator[tuple[Object, Object]]:
-    """Yield each claim with its local volume, unless it is temporary or has only a copy."""
-    local = {name_of(volume): volume for volume in volumes if is_local(volume)}
+    """Yield each claim with its volume, unless it is temporary or has only a copy."""
+    by_name = {name_of(volume): volume for volume in volumes}
     drills = {name_of(namespace) for namespace in namespaces if is_drill_namespace(namespace)}
     for claim in claims:
-        volume = local.get(claim["spec"].get("volumeName") or "")
+        volume = by_name.get(claim["spec"].get("volumeName") or "")
         is_temporary = is_being_deleted(claim) or key_of(claim).namespace in drills
         if volume is not None and is_bound_to(volume, claim) and needs_replica(claim) and not is_temporary:
             yield claim, volume
 
 
+def local_claims(
+    claims: Iterable[Object], volumes: Iterable[Object], namespaces: Iterable[Object]
+) -> Iterator[tuple[Object, Object]]:
+    return data_claims(claims, filter(is_local, volumes), namespaces)
+
+
 def verdicts(pairs: Iterable[tuple[Object, Object]], now: dt.datetime) -> list[Verdict]:
     """Judge the replicated ones of the `local_claims`."""
-    found = (_verdict(claim, volume, now) for claim, volume in pairs if is_replicated(volume))
+    found = (verdict_of(claim, volume, now) for claim, volume in pairs if is_replicated(volume))
     return sorted(found, key=lambda verdict: verdict.key)
 
 
-def _verdict(claim: Object, volume: Object, now: dt.datetime) -> Verdict:
+def verdict_of(claim: Object, volume: Object, now: dt.datetime) -> Verdict:
     key, missing = key_of(claim), printable(annotations_of(claim).get(MISSING_WRITES, ""))
     created = max(parse_time(each["metadata"]["creationTimestamp"]) for each in (claim, volume))
     if (survival := survival_of(claim)) is None:
@@ -94,20 +94,3 @@ def _verdict(claim: Object, volume: Object, now: dt.datetime) -> Verdict:
     entry = next(each for each in claim["status"]["conditions"] if each.get("type") == CONDITION)
     since = parse_time(entry["lastTransitionTime"]) if entry.get("lastTransitionTime") else created
     return Verdict(key, printable(survival.reason), printable(survival.message), since, time, missing)
-
-
-def describe_command(key: Key) -> str:
-    return f"kubectl describe pvc -n {key.namespace} {key.name}"
-
-
-def problems_among(found: Iterable[Verdict]) -> Iterator[Problem]:
-    """Yield what must reach a person even in a cluster without monitoring."""
-    for verdict in found:
-        subject, command = str(verdict.key), describe_command(verdict.key)
-        if verdict.is_down:
-            message = f"Claim {subject} is unavailable. {verdict.message}"
-            yield Problem(WAITS, message, command, subject=subject, severity=Severity.CRITICAL, delay=_WAIT_SECONDS)
-        if verdict.missing_writes:
-            occurrence = hashlib.sha256(verdict.missing_writes.encode()).hexdigest()[:8]
-            message = f"Claim {subject}: {verdict.missing_writes}"
-            yield Problem(LACKS_WRITES, message, command, subject=subject, occurrence=occurrence)

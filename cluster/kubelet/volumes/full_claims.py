@@ -34,7 +34,7 @@ class FullClaims:
         self._problems = list(filter(None, map(_problem, entries.values())))
 
     def _claims_of(self, uid: str) -> dict[str, Volume]:
-        """Return the volumes by the names of their PersistentVolumes. Only its application knows how full a device is."""
+        """Return the volumes by the names of their PersistentVolumes. A driver does not know how full a device is."""
         volumes = self._volumes_of(uid).values()
         return {
             each.path.parent.name: each

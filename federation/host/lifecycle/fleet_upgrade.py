@@ -110,7 +110,7 @@ def _record_of(cluster: Object, provisioned: Mapping[str, str], options: Upgrade
         raise FederateError(f"cluster {member} is not Ready", why=f"it is {phase}", next_step=f"Repair it, {others}.")
     if local_name is None:
         return None
-    status = run_provision(["status", local_name, *options.password], lambda _: None)
+    status = run_provision(["status", local_name, "--hosts", *options.password], lambda _: None)
     if not status["healthy"] or status["unfinished"]:
         raise FederateError(
             f"cluster {member} is not ready for an upgrade",

@@ -11,9 +11,10 @@ from cluster.api.storage import snapshots
 from cluster.api.storage.claims import annotation
 from cluster.api.storage.replicas import is_replicated
 from cluster.client.rest import ApiClient
-from cluster.data.applications.contents import is_marked_lost, is_retained, lost_patch
+from cluster.data.applications.contents import is_retained, lost_patch
 from cluster.data.applications.selection import list_all
-from cluster.data.kinds import CLAIMS, LOST
+from cluster.data.backups.lost_claims import marked_loss
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.replica_rules import ReplicatedClaim
@@ -106,23 +107,23 @@ async def find_losses(
     undecided = [entry for entry in found if entry.loss(gone, absent) and not entry.loss(gone, lost)]
     checked = paths.keys() - {*lost_disks}
     intact = [each for each in found if each.is_provisioned and each.nodes & checked and not each.loss(gone, absent)]
-    returned = [entry for entry in intact if _marked_loss(entry.holder)]
+    returned = [entry for entry in intact if marked_loss(entry.holder)]
     claims = [claim for claim in claims if all(claim is not entry.holder for entry in returned)]
     by_uid = {entry.holder["metadata"]["uid"]: entry for entry in found}
     return Losses(
-        [(claim, why) for claim in claims if (why := _marked_loss(claim) or reasons.get(claim["metadata"]["uid"]))],
+        [(claim, why) for claim in claims if (why := marked_loss(claim) or reasons.get(claim["metadata"]["uid"]))],
         [
             (content, why)
             for content in contents
             if (why := reasons.get(content["metadata"]["uid"])) and not annotation(content, snapshots.FILES_LOST)
         ],
         gone & set(map(name_of, nodes)),
-        [entry for entry in undecided if entry.holder in claims and not _marked_loss(entry.holder)],
+        [entry for entry in undecided if entry.holder in claims and not marked_loss(entry.holder)],
         returned,
         [
             claim
             for claim in replicated
-            if (entry := by_uid.get(claim.claim["metadata"]["uid"])) and not _marked_loss(entry.holder)
+            if (entry := by_uid.get(claim.claim["metadata"]["uid"])) and not marked_loss(entry.holder)
             if replace(entry, nodes=frozenset({claim.record.node})).loss(gone, absent) and not entry.loss(gone, absent)
         ],
     )
@@ -133,13 +134,6 @@ async def _deleted_machines(run: Run, not_ready: Collection[str]) -> set[str]:
     hosts = [host for host in run.spec.hosts if host.name in not_ready and run.spec.provider.makes_machines]
     states = await asyncio.to_thread(run.provider.observe, hosts) if hosts else {}
     return {name for name, state in states.items() if state is MachineState.ABSENT}
-
-
-def _marked_loss(claim: Object) -> str:
-    """A claim in the phase Lost does not count, because its volume may be created again with the same files."""
-    if not is_marked_lost(claim) or claim["metadata"].get("deletionTimestamp"):
-        return ""
-    return (annotation(claim, LOST) or "").partition(":")[2].strip() or "it is marked as lost"
 
 
 async def _missing_paths(run: Run, host: HostSpec, found: Sequence[Location], *, is_new: bool) -> dict[str, bool]:
@@ -155,7 +149,7 @@ async def _missing_paths(run: Run, host: HostSpec, found: Sequence[Location], *,
 async def mark_losses(run: Run, client: ApiClient, losses: Losses) -> None:
     """No Pod starts on a marked claim, and its schedule keeps the last good backup."""
     for claim, why in losses.claims:
-        if not _marked_loss(claim):
+        if not marked_loss(claim):
             namespace, name = key_of(claim)
             run.progress.line(printable(f"warning: the files of claim {namespace}/{name} are lost: {why}"))
             with contextlib.suppress(NotFound, Conflict):  # it was deleted or replaced meanwhile

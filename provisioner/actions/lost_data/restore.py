@@ -9,7 +9,7 @@ from cluster.api.resources import NODES, Resource
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
 from cluster.data.applications.selection import list_all
-from cluster.data.backups.lost_claims import LABEL, claims_of, plan_restores, unmark_command
+from cluster.data.backups.lost_claims import LABEL, claims_of, is_unfinished, plan_restores, unmark_command
 from cluster.data.errors import Reason
 from cluster.data.kinds import RESTORES, SCHEDULES
 from cluster.machinery.objects import Object, is_ready, key_of
@@ -114,8 +114,7 @@ async def list_if_served(client: ApiClient, resource: Resource, selector: str = 
 
 
 async def unfinished_restores(client: ApiClient) -> list[Object]:
-    restores = await list_if_served(client, RESTORES, LABEL)
-    return [restore for restore in restores if (restore.get("status") or {}).get("phase") != "Completed"]
+    return list(filter(is_unfinished, await list_if_served(client, RESTORES, LABEL)))
 
 
 async def _restore(

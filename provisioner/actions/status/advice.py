@@ -6,22 +6,17 @@ respond is unknown, not lost, so no command is advised that would replace it or 
 """
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from cluster.api.pod_security import PRIVILEGED, label_command
-from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES
-from cluster.api.storage.volume_problems import Reason
-from cluster.data.backups.lost_claims import unmark_command
-from cluster.data.leases import fences
-from cluster.data.replicas.survival import NOT_CHECKED, describe_command
-from cluster.machinery.objects import Key
 from cluster.maintenance.cordons import UNDO_CORDON
+from cluster.problems import Problem, Severity
 from cluster.snapshots.guard.layout import WAITING
 from cluster.version import is_too_old
-from cluster.wording import are
+from cluster.wording import are, printable
 from inventory.model import Provider, Role
-from provisioner.actions.status.model import ClusterStatus, HostStatus, ReplicatedClaim
+from provisioner.actions.status.findings import affects_hosts, finding_of, needs_attention
+from provisioner.actions.status.model import ClusterStatus, HostStatus
 from provisioner.actions.status.unfinished import Unfinished
 from provisioner.machines.base import MachineState
 from provisioner.operations.clock import describe_skew, is_skewed
@@ -50,7 +45,7 @@ class Advice:
 
 
 def advise(status: ClusterStatus) -> list[Advice]:
-    """Return the advice, with each command once. It is empty if there is nothing to do."""
+    """Return the advice for the hosts and then for the cluster's own list. It is empty if there is nothing to do."""
     if blocking := _lock(status) or _clocks(status):
         return blocking
     if unmounted := list(_unmounted_disks(status)):  # the right recovery depends on what the disks have
@@ -70,11 +65,16 @@ def advise(status: ClusterStatus) -> list[Advice]:
         *(() if lost_members else _stopped(status)),
         *_waiting(status),
     ]
-    advice = [*advice, *_volumes(status, critical=True), *_lost_claims(status), *_fenced_pods(status)]
-    advice += [*_critical_claims(status), *_cordons(status), *_unfinished_packages(status)]
-    advice = advice or list(_other_faults(status))
-    advice += volume_warnings(status)
-    advice += unacknowledged(status, _upkeep(status))
+    advice += [*_cordons(status), *_unfinished_packages(status)]
+    if not advice and not any(map(affects_hosts, status.problems)):
+        advice += _other_faults(status)
+    repairs, upkeep = _merged(advice), unacknowledged(status, _upkeep(status))
+    own = _merged([*repairs, *upkeep])
+    critical, warnings = (_for_problems(status, own, critical=each) for each in (True, False))
+    return [*own[: len(repairs)], *critical, *own[len(repairs) :], *warnings]
+
+
+def _merged(advice: Iterable[Advice]) -> list[Advice]:
     by_command: dict[str, Advice] = {}
     for entry in advice:
         key = entry.command + (entry.finding + entry.reason if entry.manual_step else "")
@@ -335,101 +335,34 @@ def _stopped(status: ClusterStatus) -> Iterator[Advice]:
         yield _about(idle, status.command(RECONCILE), f"Services are not running on {_names(idle)}.")
 
 
-def volume_warnings(status: ClusterStatus) -> list[Advice]:
-    return unacknowledged(status, [*_volumes(status, critical=False), *_claims_at_risk(status)])
+def describe(problem: Problem) -> str:
+    """Return the problem's reason, cause and message."""
+    cause = f" ({problem.cause})" if problem.cause else ""
+    return printable(f"{problem.reason}{cause}: {problem.message}")
 
 
-def _volumes(status: ClusterStatus, *, critical: bool) -> Iterator[Advice]:
-    for problem in (problem for problem in status.volume_problems if problem.is_critical == critical):
-        finding = (
-            "" if critical else f"{problem.reason}.{problem.claim.replace('/', '.') or problem.volume or problem.node}"
-        )
-        step = problem.remedy
-        if critical and problem.reason in (Reason.DISK_MISSING, Reason.VOLUME_MISSING):
-            restore = f"{status.command('backup restore-lost')} --lost-disk {problem.node}"
-            for claim in _with_replica(status).values():
-                if claim.node == problem.node and problem.claim in ("", claim.name):
-                    step += f" To continue claim {claim.name} from its replica instead, run `{_give_up(claim)}`."
-            step += f" Only if no disk has the files any more, run `{restore}`."
-        yield Advice(status.command("status"), problem.message, step, finding, (problem.node,))
+def _for_problems(status: ClusterStatus, own: Sequence[Advice], *, critical: bool) -> list[Advice]:
+    """Advise on the listed problems, except where the hosts have shown more about the same thing."""
+    hosts = {host for entry in own for host in entry.hosts}
+    commands = {entry.command for entry in own} - {status.command("status")}
+    has_fixes = any(host.missing_fixes for host in status.hosts)
+    advice = []
+    for problem in filter(needs_attention, status.problems):
+        is_repeated = host_of(problem) in hosts or problem.command in commands
+        is_repeated = is_repeated or (has_fixes and finding_of(problem) == "security-fixes")
+        if (problem.severity is Severity.CRITICAL) == critical and not is_repeated:
+            command = printable(problem.command) or status.command("status")
+            advice.append(Advice(command, describe(problem), printable(problem.remedy), finding_of(problem)))
+    return advice
 
 
-def _with_replica(status: ClusterStatus) -> dict[str, ReplicatedClaim]:
-    return {claim.name: claim for claim in status.replicated_claims if claim.complete_until}
-
-
-def _key(claim: ReplicatedClaim) -> Key:
-    return Key(*claim.name.split("/"))
-
-
-def _annotate(claim: ReplicatedClaim, change: str) -> str:
-    return f"kubectl annotate pvc -n {_key(claim).namespace} {_key(claim).name} {change}"
-
-
-def _give_up(claim: ReplicatedClaim) -> str:
-    return _annotate(claim, f"{GIVE_UP_NODE}={claim.node}")
-
-
-def _critical_claims(status: ClusterStatus) -> Iterator[Advice]:
-    """A claim's message says how to continue without its node. That loses writes, so it is not the command."""
-    critical = [claim for claim in status.replicated_claims if claim.is_critical]
-    for claim in (claim for claim in critical if claim.reason != NOT_CHECKED):
-        reason = f"Claim {claim.name} is unavailable."
-        yield Advice(describe_command(_key(claim)), reason, claim.message, hosts=(claim.node,))
-    if unchecked := [claim.name for claim in critical if claim.reason == NOT_CHECKED]:
-        manual_step = "Look for volume-replicas in `journalctl -u kube-controller-manager` on the masters."
-        yield Advice(status.command("status"), f"The replicas of {', '.join(unchecked)} are not checked.", manual_step)
-
-
-def _claims_at_risk(status: ClusterStatus) -> Iterator[Advice]:
-    for claim in status.replicated_claims:
-        name, command = claim.name.replace("/", "."), describe_command(_key(claim))
-        if claim.needs_attention and not claim.is_critical:
-            reason = f"Claim {claim.name} would not survive its node."
-            manual_step = f"docs/applications/replicated-volumes.md has the remedy for {claim.reason}."
-            yield Advice(command, reason, manual_step, f"{claim.reason}.{name}")
-        if claim.missing_writes:
-            reason = f"Claim {claim.name}: {claim.missing_writes}"
-            manual_step = (
-                "Recover what you need. The note can be removed once the node is back, or has left the cluster."
-            )
-            yield Advice(_annotate(claim, f"{MISSING_WRITES}-"), reason, manual_step, f"missing-writes.{name}")
-
-
-def _lost_claims(status: ClusterStatus) -> Iterator[Advice]:
-    replicas = _with_replica(status)
-    lost = [claim for claim in status.lost_claims if not claim.has_returned]
-    for each in (replicas[claim.name] for claim in lost if claim.name in replicas):
-        reason = f"The replica of claim {each.name} has the writes until {each.complete_until}."
-        manual_step = f"Only if a backup is newer, run `{status.command('backup restore-lost')}` instead."
-        yield Advice(_give_up(each), reason, manual_step)
-    lost = [claim for claim in lost if claim.name not in replicas]
-    for claim in (claim for claim in status.lost_claims if claim.has_returned):
-        yield Advice(unmark_command(claim.name), f"No Pod starts on claim {claim.name} while it is marked as lost.")
-    if restorable := [claim.name for claim in lost if not claim.obstacle]:
-        reason = f"It restores {', '.join(restorable)} from backups. Later writes are lost."
-        yield Advice(status.command("backup restore-lost"), reason)
-    if others := [claim for claim in lost if claim.obstacle]:
-        reason = " ".join(f"Claim {claim.name} cannot be restored: {claim.obstacle}." for claim in others)
-        manual_step = "Restore the data in another way. To start without it, delete the claims and their Pods."
-        yield Advice(status.command("status"), reason, manual_step)
-
-
-def _fenced_pods(status: ClusterStatus) -> Iterator[Advice]:
-    if names := ", ".join(pod.name for pod in status.fenced_pods if pod.claim):
-        manual_step = "Let their nodes reach the API, or port 10250 of the nodes that have the replicas."
-        yield Advice(status.command("status"), f"These Pods wait for the lease of their claim: {names}.", manual_step)
-    if names := ", ".join(pod.name for pod in status.fenced_pods if not pod.claim):
-        manual_step = (
-            "Start the federation, or let the nodes reach the bucket. `federate status` shows whether another cluster "
-            "has taken over. Only if the federation is gone and no other cluster runs the application, run "
-            f"`kubectl -n {fences.NAMESPACE} delete configmap {fences.NAME}`."
-        )
-        yield Advice(status.command("status"), f"These Pods wait for their lease: {names}.", manual_step)
+def host_of(problem: Problem) -> str:
+    """Return the host that a problem is about, or ""."""
+    return problem.about.name if problem.about and problem.about.kind in ("Node", "Host") else ""
 
 
 def _maintained_host(status: ClusterStatus) -> Iterator[Advice]:
-    if (window := status.maintenance_window) and window.host and not status.healthy:
+    if (window := status.maintenance_window) and window.host and not status.hosts_healthy:
         reason = f"The maintenance window is working on {window.host}."
         yield Advice(status.command("status"), reason, "Wait until it has finished that host.", hosts=(window.host,))
 
@@ -451,7 +384,7 @@ def _unfinished_packages(status: ClusterStatus) -> Iterator[Advice]:
 
 def _other_faults(status: ClusterStatus) -> Iterator[Advice]:
     """Advise on faults without a known cause."""
-    if not status.healthy:
+    if not status.hosts_healthy or status.problems_unknown:
         yield Advice(status.command(RECONCILE), "It repairs changed files and restarts services that report an error.")
         if status.kind == CLUSTER:
             yield Advice(status.command("diagnose"), "If the problem remains, it collects troubleshooting data.")
@@ -459,7 +392,7 @@ def _other_faults(status: ClusterStatus) -> Iterator[Advice]:
 
 def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     outdated = [host for host in status.hosts if host.has_outdated_labels]
-    if outdated and status.healthy and not status.unfinished:
+    if outdated and status.hosts_healthy and not status.unfinished:
         yield Advice(status.command(RECONCILE), f"The Node labels or taints of {_names(outdated)} are outdated.")
     if late := [host for host in status.hosts if host.not_renewed]:
         yield Advice(f"{status.command('certs rotate')} --due", f"Certificates of {_names(late)} were not renewed.")
@@ -476,7 +409,6 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
     if status.autoscaler_problem and not status.unfinished:
         yield Advice(status.command(RECONCILE), status.autoscaler_problem)
     yield from _offsite(status)
-    yield from _refused_workloads(status)
     if status.lacks_snapshot_copy:
         yield Advice(
             f"{status.command('etcd snapshot')} --collect",
@@ -484,17 +416,6 @@ def _upkeep(status: ClusterStatus) -> Iterator[Advice]:
             "another machine collects them, run this from a timer, or set `etcd.offsite`.",
             finding="snapshot-copy",
         )
-
-
-def _refused_workloads(status: ClusterStatus) -> Iterator[Advice]:
-    for namespace in dict.fromkeys(entry.namespace for entry in status.refused_workloads):
-        refused = [entry for entry in status.refused_workloads if entry.namespace == namespace]
-        needed = PRIVILEGED if any(entry.needed_level == PRIVILEGED for entry in refused) else "baseline"
-        names = ", ".join(entry.workload for entry in refused)
-        reason = f"The Pod Security level {refused[0].level} of namespace {namespace} refuses the Pods of {names}."
-        if needed == PRIVILEGED:
-            reason += " With this command, everyone who can create Pods there can take over the nodes."
-        yield Advice(label_command(namespace, needed), reason, finding=f"pod-security.{namespace}")
 
 
 def _offsite(status: ClusterStatus) -> Iterator[Advice]:

@@ -1,38 +1,40 @@
 """Find the claims whose files are lost, and the Nodes that have no host."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 
 from cluster.client.rest import ApiClient
-from cluster.data.backups.lost_claims import claims_of, plan_restores
-from cluster.data.kinds import SCHEDULES
+from cluster.data.backups.lost_claims import CLAIM_LOST, claims_of, loss_problems, unmark_command
+from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
 from cluster.node_autoscaler.snapshot import is_ready
 from cluster.pki import vouching
-from cluster.wording import printable
+from cluster.problems import Problem, Ref, Severity, most_urgent_first
 from provisioner.actions.lost_data.find import find_losses
 from provisioner.actions.lost_data.locations import Location
 from provisioner.actions.lost_data.restore import list_if_served, unfinished_restores
-from provisioner.actions.status.model import LostClaim
 from provisioner.run import Run
 
 
-async def read_lost_claims(run: Run, client: ApiClient) -> tuple[list[LostClaim], list[Location]]:
-    """Check the hosts that `run` is connected to. Return the lost claims, and those whose files are only missing."""
+async def read_lost_claims(run: Run, client: ApiClient, listed: Sequence[Problem]) -> list[Problem]:
+    """Return the listed problems, with the lost claims that only the hosts' disks and the provider show."""
     losses, running = await find_losses(run, client, connects=False), await unfinished_restores(client)
-    reasons = {key_of(claim): why for claim, why in losses.claims}
-    reasons |= {
-        key: f"VolumeRestore {name_of(entry)} has not completed" for entry in running for key in claims_of(entry)
-    }
-    marked = [entry for entry in losses.returned if key_of(entry.holder) not in reasons]
-    returned = [
-        LostClaim(str(key_of(entry.holder)), f"host {min(entry.nodes)} has them again", "", True) for entry in marked
-    ]
-    if not reasons:
-        return returned, losses.missing
-    schedules = await list_if_served(client, SCHEDULES)
-    obstacles = plan_restores([claim for claim, _ in losses.claims], schedules, running).obstacles
-    lost = [LostClaim(str(key), printable(why), obstacles.get(key, "")) for key, why in sorted(reasons.items())]
-    return [*returned, *lost], losses.missing
+    schedules = await list_if_served(client, SCHEDULES) if losses.claims else []
+    lost = loss_problems(losses.claims, "FilesGone", schedules, running, run.home.name)
+    restoring = {key for restore in running for key in claims_of(restore)}
+    returned = (_returned(entry) for entry in losses.returned if key_of(entry.holder) not in restoring)
+    return most_urgent_first({each.key: each for each in (*lost, *listed, *returned)}.values())
+
+
+def _returned(entry: Location) -> Problem:
+    key = key_of(entry.holder)
+    return Problem(
+        CLAIM_LOST,
+        f"Host {min(entry.nodes)} has the files of claim {key} again, but no Pod starts while it is marked as lost.",
+        unmark_command(str(key)),
+        severity=Severity.CRITICAL,
+        about=Ref(CLAIMS.kind, *key),
+        cause="FilesReturned",
+    )
 
 
 def nodes_without_host(nodes: Iterable[Object], hosts: Collection[str]) -> list[str]:

@@ -9,7 +9,7 @@ from cluster.maintenance.packages.detect import packages_of
 from cluster.maintenance.packages.model import PackageError
 from cluster.maintenance.packages.updaters import other_updaters
 from cluster.maintenance.permission import NAME, NAMESPACE, STOPPED
-from cluster.maintenance.records import is_halted, problems_in, progress_in, window_in
+from cluster.maintenance.records import is_halted, progress_in, window_in
 from cluster.wording import printable
 from provisioner.actions.status.model import HostStatus, WindowStatus
 from provisioner.transports.base import Transport
@@ -44,6 +44,4 @@ async def read_window(client: ApiClient, cluster: str, now: dt.datetime) -> Wind
         status.is_active, status.waiting = True, printable(progress.waiting)
         if progress.turn:
             status.host, status.phase = progress.turn.host, progress.turn.phase.value
-    for found in problems_in(stored, cluster):
-        status.problem, status.command = found.message, found.command
     return status

@@ -5,6 +5,7 @@ from enum import StrEnum
 
 from cluster.maintenance.packages.model import MissingFix
 from cluster.maintenance.packages.updaters import Updater
+from cluster.problems import Problem, Severity
 from cluster.snapshots.guard.decide import Store
 from provisioner.actions.status.offsite import OffsiteStatus
 from provisioner.actions.status.unfinished import Unfinished
@@ -53,8 +54,6 @@ class HostStatus:
     """A message for each certificate whose renewal is overdue."""
     sandboxes: str = ""
     """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
-    stuck_controllers: list[str] = field(default_factory=list)
-    """The controllers of the host's controller manager that make no progress."""
     alarms: list[str] = field(default_factory=list)
     """The alarms of the host's etcd member."""
     etcd_lacks_data: bool = False
@@ -111,16 +110,6 @@ class Remedy(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class RefusedWorkload:
-    namespace: str
-    workload: str
-    """Its kind and name."""
-    level: str
-    """The Pod Security level that refuses its Pods."""
-    needed_level: str
-
-
-@dataclass(frozen=True, slots=True)
 class UnsupportedComponent:
     name: str
     """A key of `HostStatus.components`."""
@@ -128,33 +117,6 @@ class UnsupportedComponent:
     end_of_life: str
     """The last day of upstream's support, as YYYY-MM-DD; empty if unknown."""
     remedy: Remedy
-
-
-@dataclass(frozen=True, slots=True)
-class LostClaim:
-    name: str
-    """NAMESPACE/NAME."""
-    reason: str
-    obstacle: str
-    """Why it cannot be restored; empty if a schedule may have a backup."""
-    has_returned: bool = False
-    """Whether it is only still marked as lost, and its host has its files again."""
-
-
-@dataclass(frozen=True, slots=True)
-class VolumeFinding:
-    """A problem of a local volume or of its disk."""
-
-    node: str
-    reason: str
-    """The reason of its Event, such as VolumeDiskMissing."""
-    volume: str
-    claim: str
-    """NAMESPACE/NAME; empty if it is not about one claim."""
-    is_critical: bool
-    """Whether it makes the cluster unhealthy."""
-    message: str
-    remedy: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -171,37 +133,8 @@ class ReplicatedClaim:
     complete_until: str
     """RFC 3339 time until which its replica has all writes; empty without a complete replica."""
     copy_age_seconds: int | None
-    is_critical: bool
-    """Whether it makes the cluster unhealthy, because it is unavailable or was not checked."""
-    needs_attention: bool
-    """Whether it has been at risk for longer than a reboot takes."""
     missing_writes: str
     """What its last promotion may have lost."""
-
-
-@dataclass(frozen=True, slots=True)
-class DeniedIngress:
-    """An Ingress, or a Service behind one, with an annotation because of which all requests are denied."""
-
-    kind: str
-    namespace: str
-    name: str
-    reason: str
-    command: str
-    """Serves the requests without the restriction."""
-
-
-@dataclass(frozen=True, slots=True)
-class FencedPod:
-    """A Pod of a protected application or of a replicated claim that does not run, because its node has no lease."""
-
-    name: str
-    """NAMESPACE/NAME."""
-    is_paused: bool
-    """Whether its processes are frozen. Otherwise its containers wait to start."""
-    reason: str
-    claim: str = ""
-    """NAMESPACE/NAME of the replicated claim whose lease it lacks; empty if it lacks that of a federation."""
 
 
 @dataclass(slots=True)
@@ -216,7 +149,7 @@ class WindowStatus:
     is_stopped: bool = False
     problem: str = ""
     command: str = ""
-    """Solves the problem."""
+    """Why the window's state cannot be read, and what solves that. The cluster lists its other problems."""
     ended_jobs: list[str] = field(default_factory=list)
     """NAMESPACE/NAME of each Job that the current or the last window has interrupted."""
 
@@ -227,7 +160,8 @@ class ClusterStatus:
     kind: str
     """cluster or federation."""
     provider: str
-    healthy: bool
+    hosts_healthy: bool
+    """Whether the hosts and the control plane work. No application can change that, so commands may depend on it."""
     etcd_members: list[str]
     hosts: list[HostStatus]
     monitoring: Monitoring | None = None
@@ -257,19 +191,21 @@ class ClusterStatus:
     """None without `etcd.offsite`."""
     autoscaler_problem: str = ""
     """Why the node autoscaler that Hanse has installed is not scaling."""
-    backup_problems: list[str] = field(default_factory=list)
-    """The BackupSchedules that have failed or are overdue. They do not make the cluster unhealthy."""
+    problems: list[Problem] = field(default_factory=list)
+    """The cluster's own list, and the lost claims that only the hosts show. The most urgent are first."""
+    problems_unknown: str = ""
+    """A sentence that says why the list may lack problems."""
+    version_without_problems: str = ""
+    """The cluster's version of Hanse, if that lists no problems. Its applications are then not checked."""
+    is_hosts_only: bool = False
+    """Whether the operator has left out the applications."""
+    not_checked: list[str] = field(default_factory=list)
+    """A sentence about each check of this command that has failed."""
     drills: list[str] = field(default_factory=list)
-    """When each Drill last recovered its application, and whether it has failed since."""
-    lost_claims: list[LostClaim] = field(default_factory=list)
-    """The claims whose files were lost with a host."""
-    volume_problems: list[VolumeFinding] = field(default_factory=list)
+    """When each Drill last recovered its application."""
     replicated_claims: list[ReplicatedClaim] = field(default_factory=list)
     unreplicated_claims: list[str] = field(default_factory=list)
     """The other local claims, as NAMESPACE/NAME. They would not survive their nodes, which is not a fault."""
-    fenced_pods: list[FencedPod] = field(default_factory=list)
-    refused_workloads: list[RefusedWorkload] = field(default_factory=list)
-    """They do not make the cluster unhealthy."""
     nodes_without_host: list[str] = field(default_factory=list)
     expiring_authorities: list[str] = field(default_factory=list)
     """The CAs that expire before a new certificate would."""
@@ -277,17 +213,6 @@ class ClusterStatus:
     """The components that get no more fixes from upstream. They do not make the cluster unhealthy."""
     failed_checks: list[Result] = field(default_factory=list)
     """The preflight checks for which the next change would be rejected."""
-    suspended_schedules: list[str] = field(default_factory=list)
-    """The BackupSchedules that a user has suspended, as NAMESPACE/NAME."""
-    destructible_backups: dict[str, str] = field(default_factory=dict)
-    """For a BackupSchedule's NAMESPACE/NAME: how its keys could destroy the backups, or why that is unknown."""
-    undecided_retention: dict[str, str] = field(default_factory=dict)
-    """For a BackupSchedule's NAMESPACE/NAME: which backups of earlier origins are kept until its owner decides."""
-    backup_omissions: dict[str, str] = field(default_factory=dict)
-    """For a BackupSchedule's NAMESPACE/NAME: which other APIs it could not read, and which hooks it does not run."""
-    held_copies: dict[str, list[str]] = field(default_factory=dict)
-    """The namespaces with a restored copy that waits for its release, each with the options of that command."""
-    denied_ingresses: list[DeniedIngress] = field(default_factory=list)
     has_earlier_defaults: bool = False
     """Whether an upgrade still has to give the cluster the current defaults."""
     lacks_renewal_timer: bool = False
@@ -296,6 +221,19 @@ class ClusterStatus:
     """The ID of each finding that is not advised -> its last day, as YYYY-MM-DD."""
     maintenance_window: WindowStatus | None = None
     """None if the inventory has no window."""
+
+    @property
+    def healthy(self) -> bool:
+        return self.hosts_healthy and (self.is_hosts_only or not (self._has_critical_problem or self.problems_unknown))
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether nothing is known to be broken, but the list of problems is stale or incomplete."""
+        return self.hosts_healthy and not (self.healthy or self._has_critical_problem)
+
+    @property
+    def _has_critical_problem(self) -> bool:
+        return any(problem.severity is Severity.CRITICAL for problem in self.problems)
 
     def command(self, verb: str) -> str:
         return command_line(self.kind, self.name, verb)

@@ -4,10 +4,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cluster.wording import pluralize
 from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged
 from provisioner.actions.status.model import ClusterStatus, Remedy
-from provisioner.actions.status.text import advice_lines, describe_unsupported, left_behind
+from provisioner.actions.status.text import advice_lines, describe_unsupported, describe_version, left_behind
 from provisioner.state import FEDERATION
 
 ATTENTION_EXIT_CODE = 5
@@ -19,7 +18,7 @@ class Health(StrEnum):
     UNHEALTHY = "unhealthy"
     UNREACHABLE = "unreachable"
     UNKNOWN = "unknown"
-    """Its state or its provider cannot be read."""
+    """Its state, its provider or its list of problems cannot be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +34,7 @@ class Summary:
 def summarize(status: ClusterStatus, installed_release: str) -> Summary:
     is_silent = all(host.reachable and host.apiserver != "ready" for host in status.hosts)
     health = Health.HEALTHY if status.healthy else Health.UNREACHABLE if is_silent else Health.UNHEALTHY
+    health = Health.UNKNOWN if status.is_unknown else health
     reminders = unacknowledged(status, _reminders(status, installed_release))
     return Summary(status.kind, status.name, health, (*advise(status), *reminders))
 
@@ -51,9 +51,9 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
             "The hosts take no snapshots, and this machine has none from the last 24 hours.",
             finding="snapshots",
         )
-    if alerts := status.monitoring.alerts if status.monitoring else ():
-        yield Advice(status.command("status"), f"Prometheus reports {pluralize(len(alerts), 'alert')}.")
-    if not status.upgrade and (running := {host.release for host in status.hosts} - {"", installed_release}):
+    if status.version_without_problems and not status.upgrade:
+        yield Advice(status.command("upgrade"), describe_version(status), finding="release")
+    elif not status.upgrade and (running := {host.release for host in status.hosts} - {"", installed_release}):
         reason = f"The hosts run release {', '.join(sorted(running))}, and the installed Hanse has another one."
         yield Advice(status.command("upgrade"), reason, finding="release")
     for component in (each for each in status.unsupported_components if each.remedy is not Remedy.NOT_NEEDED):
@@ -62,8 +62,8 @@ def _reminders(status: ClusterStatus, installed_release: str) -> Iterator[Advice
     if status.lacks_renewal_timer:
         reason = "Some certificates expire unless a command renews them, and this machine has no timer for that."
         yield Advice(f"{status.command('certs rotate')} --timer install", reason, finding="renewal-timer")
-    if status.backup_problems:
-        yield Advice("kubectl describe backupschedules --all-namespaces", " ".join(status.backup_problems))
+    if status.not_checked:
+        yield Advice(status.command("status"), " ".join(status.not_checked))
     yield from left_behind(status)
 
 

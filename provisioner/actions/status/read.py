@@ -5,6 +5,7 @@ import datetime as dt
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from cluster.api import resources
 from cluster.api.versions import PATCH_VERSIONS
@@ -13,8 +14,10 @@ from cluster.clock import utc_now
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.cordons import CORDONED_FOR
+from cluster.notifications.listing import ProblemList
 from cluster.pki import vouching
 from cluster.pki.validity import read_validity
+from cluster.problems import Problem
 from cluster.snapshots.guard.decide import outdated_hosts
 from cluster.snapshots.keep import snapshots_in
 from cluster.snapshots.offsite.layout import location_of
@@ -25,34 +28,26 @@ from provisioner.actions.admin_client import admin_client
 from provisioner.actions.autoscaler import status as autoscaler_status
 from provisioner.actions.certs.schedule import is_scheduled
 from provisioner.actions.certs.status import invalid_authorities, read_certificates
-from provisioner.actions.lost_data.locations import Location
 from provisioner.actions.renumber import other_host_in
 from provisioner.actions.status.acknowledged import read_acknowledged
-from provisioner.actions.status.backups import Backups, read_backups
-from provisioner.actions.status.controllers import read_stuck_controllers
+from provisioner.actions.status.claims import read_drills, read_local_claims
 from provisioner.actions.status.end_of_life import unsupported_components
-from provisioner.actions.status.fenced_pods import read_fenced_pods
-from provisioner.actions.status.ingresses import check_ingresses
+from provisioner.actions.status.findings import affects_hosts, is_namespaced, with_acknowledgments
 from provisioner.actions.status.lost_data import nodes_without_host, read_lost_claims
 from provisioner.actions.status.maintenance import add_patch_status, read_window
 from provisioner.actions.status.model import (
     NO_API,
     UNKNOWN,
     ClusterStatus,
-    FencedPod,
     HostStatus,
-    LostClaim,
-    RefusedWorkload,
     ReplicatedClaim,
     WindowStatus,
 )
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
-from provisioner.actions.status.refused_pods import read_refused_workloads
-from provisioner.actions.status.replicas import read_local_claims
+from provisioner.actions.status.problems import read_list, version_without_list
 from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.status.volume_moves import read_volume_moves
-from provisioner.actions.status.volumes import volume_findings
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
 from provisioner.actions.upgrade.version_checks import version_of_server
 from provisioner.bundle.build import builds_of_release
@@ -101,8 +96,14 @@ _CLOCK_CHECKS = ("clock.skew", "fleet.clocks")
 """`HostStatus.clock_skew` reports these."""
 
 
-async def read_status(run: Run) -> ClusterStatus:
-    """Query all hosts concurrently, then the API."""
+class _Data(NamedTuple):
+    replicated: Sequence[ReplicatedClaim] = ()
+    unreplicated: Sequence[str] = ()
+    drills: Sequence[str] = ()
+
+
+async def read_status(run: Run, *, hosts_only: bool = False) -> ClusterStatus:
+    """Query all hosts concurrently, then the API. `hosts_only` leaves out the applications and their data."""
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     taken: dict[str, HostSnapshots] = {}
     copies: dict[str, HostCopy | None] = {}
@@ -112,7 +113,7 @@ async def read_status(run: Run) -> ClusterStatus:
     await _compare_stores(run, hosts, taken)
     members = await compare_with_hosts(run, [host for host in run.spec.hosts if host.name in taken])
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures, backups = await _nodes(run, hosts)
+    nodes, sandbox_failures = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
@@ -123,13 +124,8 @@ async def read_status(run: Run) -> ClusterStatus:
             status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
     if read_operation(run.home, VersionChange):
         await _add_served_versions(run, hosts, nodes or ())
-    lost_claims, missing = ([], []) if nodes is None else await _lost_claims(run, backups.problems)
-    volume_problems = volume_findings(nodes or (), missing, [claim.name for claim in lost_claims])
-    fenced_pods = await _fenced_pods(run, nodes, backups.problems) if nodes else []
-    replicated, unreplicated = await _local_claims(run, backups.problems) if nodes else ([], [])
-    denied_ingresses = await check_ingresses(run, CHECKS_TIMEOUT, backups.problems) if nodes else []
-    firewalls = await _firewalls(run, backups.problems)
-    await asyncio.gather(*(transport.close() for transport in run.transports.values()))
+    not_checked: list[str] = []
+    firewalls = await _firewalls(run, not_checked)
     healthy = all(
         not s.reachable
         and not s.idle_units
@@ -137,7 +133,6 @@ async def read_status(run: Run) -> ClusterStatus:
         and not s.sandboxes
         and not (s.cordoned_for or s.unfinished_packages)
         and not _is_etcd_disk_full(run, s)
-        and not s.stuck_controllers
         and s.etcd in ("", "healthy")
         and s.apiserver in ("", "ready")
         and s.node in ("", "Ready")
@@ -154,11 +149,20 @@ async def read_status(run: Run) -> ClusterStatus:
     lacks_release = upgrade is not None and await asyncio.to_thread(_lacks_release, run, upgrade)
     open_work = unfinished_work(home, upgrade=upgrade, present=present, lacks_release=lacks_release)
     if nodes is not None:
-        open_work += await read_volume_moves(run, CHECKS_TIMEOUT, backups.problems)
+        open_work += await read_volume_moves(run, CHECKS_TIMEOUT, not_checked)
     cordoned = {status.name for status in hosts if status.takes_no_pods}
     healthy = healthy and not any(work.stops_pods or cordoned.intersection(work.leaving_hosts) for work in open_work)
     healthy = healthy and all(result.check != DROPS_POD_TRAFFIC for result in firewalls)
-    healthy = healthy and not any(claim.is_critical for claim in replicated)
+    old_version, acknowledged = version_without_list(hosts), read_acknowledged(home, now.date())
+    listed = ProblemList([], "")
+    if home.kind == CLUSTER and not old_version:
+        listed = ProblemList([], f"Unknown: {NO_API}.")
+        if nodes is not None:
+            listed = await read_list(run, CHECKS_TIMEOUT, may_wait=healthy and not holder)
+    problems, data = [each for each in listed.problems if not (hosts_only and is_namespaced(each))], _Data()
+    if nodes is not None and not hosts_only:
+        problems, data = await _data(run, problems, not_checked)
+    await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     authorities = [entry.name for entry in invalid_authorities(home.pki, now)]
     certificates = read_certificates(run.spec, home.pki, now)
     has_copy = any(now - snapshot.taken <= MAX_COPY_AGE for snapshot in snapshots_in(home.snapshots))
@@ -166,7 +170,7 @@ async def read_status(run: Run) -> ClusterStatus:
         run.spec.name,
         run.spec.kind,
         run.spec.provider.value,
-        healthy and not (lost_claims or fenced_pods) and not any(problem.is_critical for problem in volume_problems),
+        healthy and not any(map(affects_hosts, problems)),
         [f"{member.name or member.id}{' (learner)' * member.is_learner}" for member in members.listed],
         list(hosts),
         monitoring=monitored,
@@ -192,14 +196,14 @@ async def read_status(run: Run) -> ClusterStatus:
         lacks_snapshot_copy=bool(kept and kept.taken) and not has_copy and not run.spec.etcd.offsite,
         lacks_backup=not has_copy and not (kept and run.spec.etcd.snapshot_interval),
         offsite=_offsite(run, copies, now),
-        backup_problems=backups.problems,
-        drills=backups.drills,
-        lost_claims=lost_claims,
-        volume_problems=volume_problems,
-        replicated_claims=replicated,
-        unreplicated_claims=unreplicated,
-        fenced_pods=fenced_pods,
-        refused_workloads=await _refused_workloads(run, backups.problems) if nodes else [],
+        problems=with_acknowledgments(problems, acknowledged),
+        problems_unknown=listed.unknown,
+        version_without_problems=old_version if home.kind == CLUSTER else "",
+        is_hosts_only=hosts_only,
+        not_checked=not_checked,
+        drills=list(data.drills),
+        replicated_claims=list(data.replicated),
+        unreplicated_claims=list(data.unreplicated),
         nodes_without_host=[] if open_work else nodes_without_host(nodes or (), [host.name for host in hosts]),
         autoscaler_problem="" if nodes is None else await _autoscaler_problem(run),
         unsupported_components=unsupported_components(
@@ -210,16 +214,10 @@ async def read_status(run: Run) -> ClusterStatus:
             for result in (*check_facts(run.spec, run.facts, _CLOCK_CHECKS), *firewalls)
             if result.severity is Severity.ERROR
         ],
-        suspended_schedules=backups.suspended,
-        destructible_backups=backups.destructible,
-        undecided_retention=backups.undecided,
-        backup_omissions=backups.omissions,
-        held_copies=backups.held,
-        denied_ingresses=denied_ingresses,
         has_earlier_defaults=run.spec.kept.awaits_upgrade,
         lacks_renewal_timer=home.kind == CLUSTER and not run.spec.renews_all_certificates and not is_scheduled(home),
         maintenance_window=await _window(run, has_api=nodes is not None),
-        acknowledged=read_acknowledged(home, now.date()),
+        acknowledged=acknowledged,
     )
 
 
@@ -243,24 +241,17 @@ async def _add_served_versions(run: Run, hosts: Sequence[HostStatus], nodes: Seq
             status.components |= {"kubernetes": served} | ({"kubelet": kubelet} if kubelet not in ("", served) else {})
 
 
-async def _lost_claims(run: Run, problems: list[str]) -> tuple[list[LostClaim], list[Location]]:
-    """If the check fails, add that to `problems`."""
+async def _data(run: Run, listed: list[Problem], not_checked: list[str]) -> tuple[list[Problem], _Data]:
+    """Return the problems with the lost claims, and the other claims. If that fails, add to `not_checked`."""
     try:
         async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
-            return await read_lost_claims(run, client)
+            replicated, unreplicated = await read_local_claims(client, utc_now())
+            return await read_lost_claims(run, client, listed), _Data(
+                replicated, unreplicated, await read_drills(client)
+            )
     except (ApiError, ProvisionError, ExceptionGroup, OSError) as error:
-        problems.append(f"The files of the claims were not checked: {str(error) or 'no response'}")
-        return [], []
-
-
-async def _local_claims(run: Run, problems: list[str]) -> tuple[list[ReplicatedClaim], list[str]]:
-    """If the check fails, add that to `problems`."""
-    try:
-        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
-            return await read_local_claims(client, utc_now())
-    except (ApiError, OSError) as error:
-        problems.append(f"The replicas of the claims were not checked: {str(error) or 'no response'}")
-        return [], []
+        not_checked.append(f"The files of the claims were not checked: {str(error) or 'no response'}")
+        return listed, _Data()
 
 
 async def _firewalls(run: Run, problems: list[str]) -> list[Result]:
@@ -270,26 +261,6 @@ async def _firewalls(run: Run, problems: list[str]) -> list[Result]:
             return await check_forwarding(run)
     except (ProvisionError, OSError) as error:
         problems.append(f"The hosts' firewalls were not checked: {str(error) or 'no response'}")
-        return []
-
-
-async def _fenced_pods(run: Run, nodes: Sequence[Object], problems: list[str]) -> list[FencedPod]:
-    """If the check fails, add that to `problems`."""
-    try:
-        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
-            return await read_fenced_pods(client, nodes)
-    except (ApiError, OSError, ValueError) as error:
-        problems.append(f"The leases of the Pods were not checked: {str(error) or 'no response'}")
-        return []
-
-
-async def _refused_workloads(run: Run, problems: list[str]) -> list[RefusedWorkload]:
-    """If the check fails, add that to `problems`."""
-    try:
-        async with asyncio.timeout(CHECKS_TIMEOUT), admin_client(run) as client:
-            return await read_refused_workloads(client)
-    except (ApiError, OSError) as error:
-        problems.append(f"The workloads without Pods were not checked: {str(error) or 'no response'}")
         return []
 
 
@@ -387,8 +358,6 @@ async def _host_status(
                     taken[host.name] = await read_host_snapshots(transport, run.spec.name)
                     if run.spec.etcd.offsite:
                         copies[host.name] = await read_host_copy(transport)
-                if host.has(Role.CONTROL_PLANE):
-                    status.stuck_controllers = await read_stuck_controllers(transport)
                 if not host.shares_machine:
                     await add_patch_status(status, transport)
         except ProvisionError as error:
@@ -461,20 +430,20 @@ async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Col
         host.etcd = "unhealthy" if host.has_outdated_store else host.etcd
 
 
-async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str], Backups]:
-    """Return the Nodes, or None if the API does not respond, their sandbox failures, and the backups' problems."""
+async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str]]:
+    """Return the Nodes, or None if the API does not respond, and their sandbox failures."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}, Backups()
+        return None, {}
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             nodes = list((await client.list(resources.NODES))["items"])
-            return nodes, await read_sandbox_failures(client), await read_backups(client, run.home.name)
+            return nodes, await read_sandbox_failures(client)
     except (ApiError, TimeoutError, OSError):
-        return None, {}, Backups()
+        return None, {}
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

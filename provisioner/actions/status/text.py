@@ -3,17 +3,31 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 
-from cluster.wording import format_columns, pluralize
-from provisioner.actions.status.advice import Advice, advise, take_over, unacknowledged, volume_warnings
+from msgspec import structs
+
+from cluster.problems import Problem
+from cluster.wording import format_columns, pluralize, printable
+from provisioner.actions.status.advice import Advice, advise, describe, host_of, take_over, unacknowledged
+from provisioner.actions.status.claims import claim_lines
+from provisioner.actions.status.findings import finding_of, needs_attention
 from provisioner.actions.status.model import NO_API, UNKNOWN, ClusterStatus, HostStatus, Remedy, UnsupportedComponent
 from provisioner.actions.status.packages import package_findings, package_lines
-from provisioner.actions.status.replicas import claim_lines
 from provisioner.bundle.builds import CONTAINERD_VERSION, MIRROR_VARIABLE
 from provisioner.operations.prometheus_probe import Monitoring
 
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
 _SHOWN_TARGETS = 5
-_SHOWN_ALERTS = 10
+_PROBLEM_FIELDS = (
+    "reason",
+    "cause",
+    "severity",
+    "since",
+    "message",
+    "remedy",
+    "command",
+    "is_explained",
+    "acknowledged",
+)
 _COMPONENTS = {
     "hanse_version": "Hanse",
     "kubernetes": "Kubernetes",
@@ -33,28 +47,32 @@ _SHORT_ROLES = {"control_plane": "master"}
 
 def status_json(status: ClusterStatus) -> dict[str, object]:
     advice, way_out = [asdict(advice) for advice in advise(status)], take_over(status)
-    return {**asdict(status), "advice": advice, "take_over": way_out and asdict(way_out)}
+    return {
+        **asdict(status),
+        "healthy": status.healthy,
+        "problems": [_problem_json(problem) for problem in status.problems],
+        "advice": advice,
+        "take_over": way_out and asdict(way_out),
+    }
+
+
+def _problem_json(problem: Problem) -> dict[str, object]:
+    fields = {name: getattr(problem, name) for name in _PROBLEM_FIELDS}
+    return {**fields, "about": problem.about and structs.asdict(problem.about), "finding": finding_of(problem)}
 
 
 def status_lines(status: ClusterStatus) -> list[str]:
     table = format_columns([_COLUMNS, *(_row(host) for host in status.hosts)])
     remarks = [f"{host.name}: {remark}" for host in status.hosts for remark in _remarks(status, host)]
-    failed_checks = {result.check for result in status.failed_checks} - status.acknowledged.keys()
-    failing_next = failed_checks or status.autoscaler_problem or unacknowledged(status, left_behind(status))
-    failing_next = failing_next or volume_warnings(status)
-    verdict = "not healthy" if not status.healthy else "healthy, but needs attention" if failing_next else "healthy"
     members = ", ".join(status.etcd_members) or UNKNOWN
     keeps = (
         f"etcd members: {members}" if any(host.etcd for host in status.hosts) else "Data is stored on its single host."
     )
     snapshots = [status.snapshots.said, *status.snapshots.warnings] if status.snapshots else []
-    title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
-    monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
-    advice = advice_lines(
-        [*advise(status), *filter(None, [take_over(status)]), *unacknowledged(status, left_behind(status))]
-    )
+    advice = [*advise(status), *filter(None, [take_over(status)]), *unacknowledged(status, left_behind(status))]
+    listed = set(map(finding_of, status.problems))
     return [
-        title,
+        f"{status.kind.capitalize()} {status.name} ({status.provider}) {_verdict(status)}. {keeps}",
         *table,
         *_components(status.hosts),
         *(" ".join(describe_unsupported(component)) for component in status.unsupported_components),
@@ -62,68 +80,59 @@ def status_lines(status: ClusterStatus) -> list[str]:
         *(f"{mismatch}." for mismatch in status.member_mismatches),
         *package_lines(status),
         *_window(status),
-        *monitored,
+        *([_monitored(status.monitoring)] if status.monitoring else []),
         *snapshots,
         *([status.offsite.said] if status.offsite else []),
-        *status.backup_problems,
+        *status.not_checked,
         *status.drills,
         *claim_lines(status),
-        *(
-            f"The files of claim {claim.name} {'were lost, but' if claim.has_returned else 'are lost:'} {claim.reason}."
-            for claim in status.lost_claims
-        ),
-        *(f"Pod {pod.name} is {'paused' if pod.is_paused else 'fenced'}: {pod.reason}." for pod in status.fenced_pods),
+        *_problem_lines(status, advice),
         *(work.said for work in status.unfinished),
         *([status.autoscaler_problem] if status.autoscaler_problem and status.unfinished else []),
-        *(f"The finding {finding} is acknowledged until {day}." for finding, day in status.acknowledged.items()),
-        *(["What to do:", *advice] if advice else []),
+        *(
+            f"The finding {finding} is acknowledged until {day}."
+            for finding, day in status.acknowledged.items()
+            if finding not in listed
+        ),
+        *(["What to do:", *advice_lines(advice)] if advice else []),
     ]
+
+
+def _verdict(status: ClusterStatus) -> str:
+    if not status.healthy:
+        return "cannot be checked completely" if status.is_unknown else "is not healthy"
+    if status.is_hosts_only:
+        return "has healthy hosts"
+    failed_checks = {result.check for result in status.failed_checks} - status.acknowledged.keys()
+    failing_next = failed_checks or status.autoscaler_problem or unacknowledged(status, left_behind(status))
+    verdict = "is healthy" + ", but needs attention" * bool(failing_next or any(map(needs_attention, status.problems)))
+    return verdict + ". Its applications were not checked" * bool(status.version_without_problems)
+
+
+def describe_version(status: ClusterStatus) -> str:
+    version = status.version_without_problems
+    return f"Hanse {version} does not check applications, volumes and backups for problems. Upgrade the cluster."
+
+
+def _problem_lines(status: ClusterStatus, advice: Iterable[Advice]) -> Iterator[str]:
+    """Yield what the list says besides the problems in the advice."""
+    if status.version_without_problems:
+        yield describe_version(status)
+    if status.problems_unknown:
+        yield f"Problems: {printable(status.problems_unknown)}"
+    advised = {entry.reason for entry in advice}
+    for problem in (problem for problem in status.problems if describe(problem) not in advised):
+        note = f" Acknowledged until {problem.acknowledged}. [{finding_of(problem)}]" if problem.acknowledged else ""
+        yield printable(f"{describe(problem)}{note}")
 
 
 def left_behind(status: ClusterStatus) -> Iterator[Advice]:
     """Yield what only a person can decide on."""
     if (window := status.maintenance_window) and window.problem:
-        yield Advice(window.command, window.problem, finding="" if window.is_stopped else "maintenance")
+        yield Advice(window.command, window.problem, finding="maintenance")
     yield from package_findings(status)
     for name in status.nodes_without_host:
         yield Advice(f"kubectl delete node {name}", f"Node {name} has no host.", finding=f"node.{name}")
-    for denied in status.denied_ingresses:
-        yield Advice(
-            denied.command,
-            f"{denied.kind} {denied.namespace}/{denied.name}: {denied.reason}.",
-            "Correct or replace the annotation; see docs/applications/ingress-annotations.md. Run the command only if "
-            "the routes may be served without it.",
-            finding=f"denied-{denied.kind.lower()}.{denied.namespace}.{denied.name}",
-        )
-    for key in status.suspended_schedules:
-        namespace, _, name = key.partition("/")
-        resume = (
-            f"""kubectl patch backupschedule {name} -n {namespace} --type merge -p '{{"spec":{{"suspend":false}}}}'"""
-        )
-        yield Advice(resume, f"BackupSchedule {key} is suspended.", finding=f"suspended.{namespace}.{name}")
-    for key, why in status.destructible_backups.items():
-        namespace, _, name = key.partition("/")
-        yield Advice(
-            f"kubectl describe backupschedule {name} -n {namespace}",
-            f"BackupSchedule {key}: {why}",
-            "Set up the bucket and its keys as docs/operate/protect-backups.md describes.",
-            finding=f"bucket.{namespace}.{name}",
-        )
-    for key, why in status.undecided_retention.items():
-        namespace, _, name = key.partition("/")
-        listing = f"kubectl get backupschedule {name} -n {namespace} -o jsonpath='{{.status.wouldExpire}}'"
-        yield Advice(listing, f"BackupSchedule {key}: {why}", finding=f"retention.{namespace}.{name}")
-    for key, why in status.backup_omissions.items():
-        namespace, _, name = key.partition("/")
-        command = f"kubectl describe backupschedule {name} -n {namespace}"
-        yield Advice(command, f"BackupSchedule {key}: {why}", finding=f"omissions.{namespace}.{name}")
-    for namespace, options in status.held_copies.items():
-        yield Advice(
-            " ".join([status.command("backup release"), *options]),
-            f"Namespace {namespace} has a held copy, whose Jobs, outside connections and Ingresses wait.",
-            "Change the credentials and addresses that it must not share with the original.",
-            finding=f"held.{namespace}",
-        )
 
 
 def _window(status: ClusterStatus) -> Iterator[str]:
@@ -153,13 +162,6 @@ def _monitored(reported: Monitoring) -> str:
     more = f"; and {len(reported.down) - _SHOWN_TARGETS} more" if len(reported.down) > _SHOWN_TARGETS else ""
     shown = "; ".join(reported.down[:_SHOWN_TARGETS])
     return f"{len(reported.down)} of {reported.targets} Prometheus targets are down: {shown}{more}"
-
-
-def _alerts(reported: Monitoring) -> list[str]:
-    more = len(reported.alerts) - _SHOWN_ALERTS
-    return [f"Alert {alert}" for alert in reported.alerts[:_SHOWN_ALERTS]] + (
-        [f"{pluralize(more, 'more alert')}."] if more > 0 else []
-    )
 
 
 def _components(hosts: list[HostStatus]) -> list[str]:
@@ -227,17 +229,13 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     elif host.etcd == "unhealthy" and "etcd" not in host.idle_units and not host.has_outdated_store:
         remarks.append("the etcd member is not healthy.")
     remarks += certificates
-    if host.node not in ("", "Ready", NO_API) and not host.idle_units:
+    listed = {problem.reason for problem in status.problems if host_of(problem) == host.name}
+    if host.node not in ("", "Ready", NO_API) and not host.idle_units and "KubeNodeNotReady" not in listed:
         remarks.append(f"node{since}: {host.node}.")
     if host.sandboxes:
         place = "/etc/cni/net.d and /opt/cni/bin" if "network" in host.sandboxes else "`journalctl -u containerd`"
         remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check {place}.")
-    if host.stuck_controllers:
-        remarks.append(
-            f"stuck controllers: {', '.join(host.stuck_controllers)}. "
-            "See `journalctl -u kube-controller-manager` on the host for the cause."
-        )
-    if host.takes_no_pods and not (status.unfinished or host.cordoned_for):
+    if host.takes_no_pods and not (status.unfinished or host.cordoned_for or "NodeCordoned" in listed):
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks
 

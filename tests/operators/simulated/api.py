@@ -11,12 +11,13 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
+from cluster.api.problems.kinds import CHECKS
 from cluster.clock import utc_now
 from cluster.kubelet.pods.static_pods import complete
 from cluster.machinery.objects import copy_object, labels_of
 from cluster.machinery.patches import json_patch, merge_patch
 from cluster.machinery.timestamps import format_time
-from tests.operators.simulated import storage
+from tests.operators.simulated import problems, storage
 from tests.operators.simulated.trust import ClientTls, is_accepted
 from tests.operators.simulated.world import NODES, Etcd, Host, World
 
@@ -58,6 +59,8 @@ def request(
         world.changed()
     group, namespace, plural, name, subresource = match.groups("")
     storage.reconcile(world, etcd)
+    if group == CHECKS.root:
+        return 200, problems.serve(etcd, method, plural, name, body)
     if method in ("GET", "DELETE") and not name:
         pattern = re.compile(f"{group}{namespace or '(/namespaces/[^/]+)?'}/{plural}/[^/]+$")
         code, listed = _list(master, etcd, pattern, query)
@@ -86,7 +89,7 @@ def request(
 
 
 def _prometheus(world: World, master: Host) -> Response:
-    """Prometheus has no targets and no alerts. It responds if it runs where the API server looks, with valid keys."""
+    """Prometheus has no targets. It responds if it runs where the API server looks, with valid keys."""
     url = re.search(rb"--prometheus-url=https://([0-9.]+):", master.processes[master.api_unit].unit_file)
     host = world.hosts.get(url[1].decode()) if url else None
     if host is None or not host.is_active("hanse-prometheus"):
@@ -94,7 +97,7 @@ def _prometheus(world: World, master: Host) -> Response:
     for stem in ("prometheus", "prometheus-server"):
         if not is_accepted(host.identity(stem), master.pki("ca.crt"), world.time_on(master)):
             return _failure(503, "ServiceUnavailable", f"{stem}.crt is not valid")
-    return 200, {"data": {"activeTargets": [], "alerts": []}}
+    return 200, {"data": {"activeTargets": []}}
 
 
 def _copies(

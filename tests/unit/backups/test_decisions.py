@@ -13,7 +13,7 @@ from cluster.data.backups.catalog import Catalog, Snapshot
 from cluster.data.backups.history.choice import Choice
 from cluster.data.backups.history.lines import Backup, Consistency, in_order
 from cluster.data.backups.history.retention import earlier_origins, expired_earlier
-from cluster.data.backups.schedules import must_wait_for, problem_of
+from cluster.data.backups.schedules import is_overdue, must_wait_for
 from cluster.data.buckets.versions.rewinding import Version, plan_rewind
 from cluster.data.copies.pods.manifests import CopyPod
 from cluster.data.errors import BackupError
@@ -127,8 +127,8 @@ def test_tenant_gets_neither_the_masters_files_nor_the_nodes_keys():
 
 def test_backup_is_overdue_an_hour_after_its_time():
     schedule = {"spec": {"schedule": "0 2 * * *"}, "status": {"lastBackup": {"time": "2026-02-01T02:00:05Z"}}}
-    assert not problem_of(schedule, dt.datetime(2026, 2, 2, 2, 59, tzinfo=dt.UTC))
-    assert "is from 2026-02-01 02:00" in problem_of(schedule, dt.datetime(2026, 2, 2, 3, 1, tzinfo=dt.UTC))
+    assert not is_overdue(schedule, dt.datetime(2026, 2, 2, 2, 59, tzinfo=dt.UTC))
+    assert is_overdue(schedule, dt.datetime(2026, 2, 2, 3, 1, tzinfo=dt.UTC))
 
 
 def test_copy_fails_if_a_container_has_missed_its_hook():

@@ -4,7 +4,7 @@ import datetime as dt
 
 import pytest
 
-from cluster.data.backups.drill_schedule import describe_drill, due_time, is_overdue, unpack_objects
+from cluster.data.backups.drill_schedule import due_time, is_overdue, unpack_objects
 from cluster.data.backups.isolation.objects import chosen, isolated, missing_reference, namespace_name
 from cluster.data.errors import BackupError
 from cluster.data.kinds import SESSION
@@ -95,7 +95,7 @@ def test_a_drill_is_due_on_its_schedule_after_a_change_and_an_hour_after_a_failu
 def test_a_drill_without_a_recent_result_is_overdue():
     assert not is_overdue(drill(), NOW + dt.timedelta(hours=17))
     assert is_overdue(drill(), NOW + dt.timedelta(hours=18))
-    assert describe_drill({**drill(), "status": {}}, NOW) == "has never recovered the application, and is overdue."
+    assert is_overdue({**drill(), "status": {}}, NOW)
 
 
 def test_unreadable_objects_are_an_error():

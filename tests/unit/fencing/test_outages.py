@@ -32,7 +32,7 @@ from cluster.data.leases.witness import SILENT_MARK, seal_of, signed
 from cluster.data.repositories import bucket
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.applications.fencing.withdrawal import Withdrawal
-from provisioner.actions.status.fenced_pods import read_fenced_pods
+from tests.data_problems import messages
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 from tests.long_runs import long_run
@@ -370,9 +370,8 @@ def test_either_program_pauses_the_pods_and_kills_them_only_for_good(tmp_path, m
         if stopped != "a":
             nodes = (await member.client.list(NODES))["items"]
             assert [is_guarded(node) for node in nodes] == [False, True]
-            assert [(pod.name, pod.is_paused) for pod in await read_fenced_pods(member.client, nodes)] == [
-                ("default/a", True)
-            ]
+            paused = await messages(member.client, "PodWaitsForLease")
+            assert paused == "Pod default/a is paused: its node has lost the lease."
         member.bucket.objects |= {"revocation": b"revoked"} if ending == "revocation" else {}
         member.bucket.cut_off -= set() if ending == "long lapse" else {"a"}
         await asyncio.sleep(50 if ending == "long lapse" else 5)

@@ -113,7 +113,6 @@ def test_all_clients_use_verifying_context() -> None:
     on_hosts = {
         "provisioner/operations/federation_probe.py",
         "provisioner/operations/etcd_members.py",
-        "provisioner/actions/status/controllers.py",
     }
     paths = set()
     for package in ("cluster", "federation", "provisioner", "inventory"):

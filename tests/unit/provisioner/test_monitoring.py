@@ -80,8 +80,5 @@ def test_disabling_monitoring_stops_its_units_and_removes_its_objects(tmp_path: 
     ],
 )
 def test_status_reports_prometheus_health(told: Monitoring, words: str) -> None:
-    told = dataclasses.replace(told, alerts=tuple(f"A{number}: bad" for number in range(12)))
     status = ClusterStatus("prod", "cluster", "static", True, [], [], monitoring=told)
-    lines = status_lines(status)
-    assert words in lines
-    assert [line for line in lines if "lert" in line][-2:] == ["Alert A9: bad", "2 more alerts."]
+    assert words in status_lines(status)

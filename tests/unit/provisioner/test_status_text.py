@@ -207,13 +207,3 @@ def test_interrupted_rollback_is_resumed_by_the_same_command(tmp_path: pathlib.P
     )
     assert earlier_release(home) == "old"
     assert begun(home, "old").endswith("--back` to resume, or with --to new to return to that release.")
-
-
-def test_backups_that_their_keys_can_destroy_are_advised_until_acknowledged() -> None:
-    status = ClusterStatus("c", "cluster", "local", True, [], [], destructible_backups={"shop/db": "No versions."})
-    status.undecided_retention["shop/db"] = "No rule keeps 2 backups."
-    text = " ".join(status_lines(status))
-    assert "BackupSchedule shop/db: No versions." in text
-    assert "{.status.wouldExpire}" in text
-    status.acknowledged["bucket.shop.db"] = "2027-01-01"
-    assert "No versions." not in " ".join(status_lines(status))

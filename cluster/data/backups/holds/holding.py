@@ -163,13 +163,3 @@ async def _undo(author: Author, kind: Resource, obj: Object) -> None:
     await author.patch(kind, {**patch, "metadata": {**patch["metadata"], **key}})
     if managers := obj["metadata"].get("managedFields"):
         await author.patch(kind, {"metadata": {**key, "managedFields": managers}})
-
-
-async def held_copies(client: ApiClient) -> dict[str, list[str]]:
-    """Return the namespaces that have a held copy, each with the options that release it."""
-    listed = await client.list(SECRETS, label_selector=parts.HOLD, metadata_only=True)
-    return {
-        namespace: parts.release_words(namespace, privileged=parts.NEEDS_PRIVILEGES in annotations_of(secret))
-        for secret in listed.get("items") or ()
-        if name_of(secret) == NAME and (namespace := key_of(secret).namespace)
-    }

@@ -11,7 +11,7 @@ from cluster.data.applications.changes.creation import Author
 from cluster.data.applications.hooks import annotation
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import copy_object
-from provisioner.actions.status.backups import read_backups
+from tests.data_problems import messages
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_commands import provision_backup
 from tests.federations.simulated.backup_sites import backup_sites, saved
@@ -65,7 +65,7 @@ async def test_a_schedule_keeps_the_last_good_backup_and_reports_the_others(tmp_
         await east.start_database()
         await east.add_claim("files", "a")
         await east.schedule(retention={"last": 1})
-        assert "only if none changes" in (await read_backups(east.client)).omissions[f"{NAMESPACE}/{NAME}"]
+        assert "only if none changes" in await messages(east.client, "BackupMayNotRestore")
         bucket.changing_claims = {CLAIM}
         await east.until(lambda: east.reason("Consistent") == "FilesChanged")
         good = east.status["lastBackup"]
@@ -75,7 +75,7 @@ async def test_a_schedule_keeps_the_last_good_backup_and_reports_the_others(tmp_
         assert (east.status["lastBackup"], east.reason("Ready")) == (good, "FilesChanged")
         assert set(saved(bucket)) == {good["name"], newest}
         assert ([each["name"] for each in east.status["backups"]], east.status["backupCount"]) == ([good["name"]], 2)
-        [problem] = (await read_backups(east.client, "east")).problems
+        problem = await messages(east.client, "ApplicationBackupFailed", "east")
         assert f"provision nodes move-volume east {NAMESPACE}/{CLAIM} --storage-class instant" in problem
         assert f"{CLAIM} changed while they were read. The last good backup is from {good['time']}" in problem
         assert "set spec.consistency to Live" in problem
@@ -157,7 +157,7 @@ async def test_a_failed_hook_leaves_a_copy_that_is_not_good(tmp_path, phase):
         status = await east.schedule(schedule="@yearly")
 
         assert (calls, east.reason("Consistent"), "lastBackup" in status) == (["pre", "post"], "HookFailed", False)
-        assert f"the {phase} hook of Pod db-0 failed" in (await read_backups(east.client)).problems[0]
+        assert f"the {phase} hook of Pod db-0 failed" in await messages(east.client, "ApplicationBackupFailed")
         assert "was saved" not in await provision_backup(east, "create", "--consistency=hooks", code=1)
         tolerant = {annotation(phase, "on-error"): "Continue"}
         await east.edit(STATEFUL_SETS, template={"metadata": {"annotations": tolerant}})
@@ -172,10 +172,7 @@ async def test_the_status_names_a_volume_that_backups_leave_out(tmp_path):
         await east.create(STATEFUL_SETS, NAME, spec=spec)
         await east.schedule()
 
-        assert (
-            "share of StatefulSet db is not a claim"
-            in (await read_backups(east.client)).omissions[f"{NAMESPACE}/{NAME}"]
-        )
+        assert "share of StatefulSet db is not a claim" in await messages(east.client, "BackupMayNotRestore")
 
 
 async def test_the_schedule_command_says_which_claims_are_read_in_place(tmp_path, monkeypatch):

@@ -5,12 +5,10 @@ import asyncio
 import pytest
 
 from cluster.api.resources import PODS
-from cluster.clock import utc_now
 from cluster.data.applications.changes.claims import record_copy
 from cluster.data.backups.catalog import delete_backup
-from cluster.data.backups.schedules import problem_of
 from cluster.data.kinds import BEFORE_STOP, CLAIMS, RETAINED, RETENTION_SCOPE, SCHEDULES
-from provisioner.actions.status.backups import read_backups
+from tests.data_problems import data_problems, messages
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_sites import REPOSITORY, backup_sites, saved
 from tests.federations.simulated.data_sites import CLAIM, FILE, NAME, NAMESPACE
@@ -48,7 +46,7 @@ async def test_new_contents_never_displace_the_last_good_backup(tmp_path, accide
 
         good = east.status["lastBackup"]["name"]
         assert (east.reason("Continuous"), saved(bucket)[good][0]) == (reason, 0)
-        assert good in problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        assert good in await messages(east.client, "ApplicationDataReplaced")
         assert saved(bucket).keys() == {good, east.status["unrelatedBackup"]["name"]}
         assert (await east.restore(dryRun=True))["backup"]["name"] == good
 
@@ -294,7 +292,7 @@ async def test_status_reports_a_bucket_without_versions_and_its_emptying(tmp_pat
         await east.start_database()
         await east.schedule()
         await east.until(lambda: east.reason("VersionsProtected") == "NotVersioned")
-        assert "has no versioning" in (await read_backups(east.client)).destructible[f"{NAMESPACE}/{NAME}"]
+        assert "has no versioning" in await messages(east.client, "BackupsDestructible")
 
         bucket.keeps_versions = True
         await east.edit(SCHEDULES, timeZone="UTC")
@@ -302,10 +300,10 @@ async def test_status_reports_a_bucket_without_versions_and_its_emptying(tmp_pat
         await east.backups()
         bucket.repositories.clear()
         await east.backups(3)
-        found = await read_backups(east.client)
-        assert (east.reason("Ready"), east.reason("RepositoryIntact"), found.destructible) == (
+        found = await data_problems(east.client, "BackupsDestructible")
+        assert (east.reason("Ready"), east.reason("RepositoryIntact"), found) == (
             "Completed",
             "Emptied",
-            {},
+            [],
         )
-        assert "provision backup rewind" in found.problems[0]
+        assert "provision backup rewind" in await messages(east.client, "BackupRepositoryCheckFailed")

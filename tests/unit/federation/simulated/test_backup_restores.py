@@ -22,12 +22,13 @@ from cluster.data.backups.catalog import list_backups
 from cluster.data.backups.history.lines import Consistency
 from cluster.data.backups.isolation.objects import preview_name
 from cluster.data.backups.restore import ExistingData, RestoreRequest, restore_application
-from cluster.data.backups.schedules import overlooked_hooks, problem_of
+from cluster.data.backups.schedules import overlooked_hooks
 from cluster.data.errors import BackupError
 from cluster.data.kinds import BINDING, CLAIMS, DEFINITIONS, SCHEDULES
 from cluster.machinery.labels import Selector
 from cluster.machinery.objects import copy_object
 from cluster.machinery.status_errors import InternalError
+from tests.data_problems import messages
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests, data_machines, data_restic
 from tests.federations.simulated.backup_commands import provision_backup
@@ -136,7 +137,7 @@ async def test_damage_is_reported_and_the_repository_is_pruned_once_a_day(tmp_pa
         for snapshot in bucket.snapshots():
             snapshot.is_damaged = f"name={last}" in snapshot.tags
         await east.until(lambda: east.reason("RepositoryIntact") == "Damaged")
-        assert "cannot be restored" in problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        assert "cannot be restored" in await messages(east.client, "BackupRepositoryCheckFailed")
 
         status = await west.restore(existingData="SetAside", **OWN)
         assert (status["reason"], status["backup"]["name"]) == ("Damaged", last)
@@ -364,7 +365,7 @@ async def test_a_backup_keeps_the_objects_that_it_cannot_read_and_says_so(tmp_pa
         fail(east, True)
         assert (await east.schedule(retention={"last": 1}))["lastBackup"]["claims"] == [CLAIM]
         assert (east.reason("Ready"), east.reason("Complete")) == ("Completed", "Unread")
-        assert not problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        assert not await messages(east.client, "BackupIncomplete")
 
         fail(east, False)
         await east.create(DATABASES, "other", spec=manifests.database("other", 0)[1]["spec"])
@@ -375,7 +376,7 @@ async def test_a_backup_keeps_the_objects_that_it_cannot_read_and_says_so(tmp_pa
         await east.backups(3)
 
         assert list(saved(bucket)) == [complete, east.status["lastBackup"]["name"]]
-        problem = problem_of(east.member.get(SCHEDULES, NAME, NAMESPACE), utc_now())
+        problem = await messages(east.client, "BackupIncomplete")
         assert f"lacks the current objects of {DATABASES.kind}.{DATABASES.group}; it has 1 such object" in problem
         assert f"lacks {DATABASES.kind}" in await provision_backup(east, "list")
         lines = []

@@ -9,17 +9,16 @@ import pytest
 
 from cluster.api.drill_dns import SERVICE
 from cluster.api.resources import DAEMON_SETS, PODS, REPLICA_SETS, SERVICES, named
-from cluster.clock import utc_now
-from cluster.data.backups.drill_schedule import describe_drill
 from cluster.data.backups.isolation.objects import CHECK
 from cluster.data.backups.isolation.readiness import Readiness
 from cluster.data.errors import BackupError
-from cluster.data.kinds import CLAIMS, DRILLS
+from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import name_of
+from provisioner.actions.status.claims import read_drills
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.backup_sites import backup_sites
-from tests.federations.simulated.data_sites import NAME, NAMESPACE
+from tests.federations.simulated.data_sites import NAME
 from tests.federations.simulated.drill_probes import CLUSTER_DNS
 from tests.federations.simulated.drill_runs import CHECKED, PREVIEW, TEMPORARY, preview, status, take_backup
 
@@ -72,7 +71,7 @@ async def test_a_node_agent_is_left_out_and_named(sites):
 
     limit = "it left out DaemonSet agent, which has hostNetwork"
     assert (passed["result"], passed["message"], started.limits) == ("Passed", limit, (limit,))
-    assert describe_drill(east.member.get(DRILLS, NAME, NAMESPACE), utc_now()).endswith(f" s, but {limit}.")
+    assert (await read_drills(east.client))[0].endswith(f" s, but {limit}.")
     assert not east.member.objects(DAEMON_SETS, PREVIEW)
 
 

@@ -22,7 +22,7 @@ from cluster.data.backups.isolation.objects import CannotIsolate
 from cluster.data.errors import BackupError
 from cluster.data.kinds import title_of
 from cluster.data.repositories.repository import ClaimDirectory, Repository
-from provisioner.actions.status.backups import read_backups
+from tests.data_problems import data_problems
 from tests.federations.simulated.stack import real_member, running_apiserver
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -107,6 +107,10 @@ async def objects_in(client, namespace):
     return {title_of(obj): obj for obj in application.objects if obj["kind"] != "ServiceAccount"}
 
 
+async def release_commands(client):
+    return {problem.about.namespace: problem.command for problem in await data_problems(client, "CopyHeld")}
+
+
 async def require_released(client, namespace):
     original, found = await objects_in(client, "shop"), await objects_in(client, namespace)
     assert found.keys() == original.keys()
@@ -115,7 +119,7 @@ async def require_released(client, namespace):
     for field in ("type", "loadBalancerIP", "externalTrafficPolicy"):
         assert found["Service web"]["spec"][field] == original["Service web"]["spec"][field]
     assert found["Service web"]["metadata"]["annotations"] == original["Service web"]["metadata"]["annotations"]
-    assert namespace not in (await read_backups(client)).held
+    assert namespace not in (await release_commands(client))
 
 
 async def test_nothing_acts_until_the_release_and_everything_afterwards(client, copy):
@@ -127,7 +131,7 @@ async def test_nothing_acts_until_the_release_and_everything_afterwards(client, 
     assert all(obj["spec"]["suspend"] for obj in found.values() if obj["kind"] in ("Job", "CronJob"))
     service = found["Service web"]
     assert (service["spec"]["type"], list(service["metadata"]["annotations"])) == ("ClusterIP", [parts.ON_RELEASE])
-    assert (await read_backups(client)).held["held"] == ["--namespace", "held"]
+    assert (await release_commands(client))["held"] == "provision backup release c --namespace held"
 
     assert set(await release(client, "held")) > WAITING
 
@@ -170,7 +174,7 @@ async def test_a_pod_on_the_network_of_its_node_waits_and_needs_privileges_again
 
     assert "DaemonSet agent" in (await copy("agents", AGENT, settings, privileged=True)).waiting
 
-    assert (await read_backups(client)).held["agents"][-1] == "--privileged"
+    assert (await release_commands(client))["agents"].endswith(" --privileged")
     with pytest.raises(BackupError, match="DaemonSet agent"):
         await release(client, "agents")
     found = await objects_in(client, "agents")

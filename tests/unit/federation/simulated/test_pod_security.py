@@ -15,7 +15,6 @@ from federation.applications.state.reading import read_data_state
 from federation.migration.promote import Refused
 from inventory.load import load_cluster
 from inventory.settings.control_plane import apiserver_files
-from provisioner.actions.status.refused_pods import read_refused_workloads
 from tests.federations.simulated.moved_database import SETS, install, running_sites
 from tests.federations.simulated.objects import Objects, TwoMembers
 from tests.federations.simulated.stack import TENANT, running_apiserver
@@ -73,15 +72,12 @@ async def test_command_in_the_warning_starts_the_pods_in_every_member(two_member
 
     assert 'would violate PodSecurity \\"baseline:latest\\": host namespaces (hostPID=true). To allow' in warning
     assert any(event["message"].endswith(label_command(name)) for event in await api.items(EVENTS))
-    [refused] = await read_refused_workloads(east.client)
-    assert (refused.namespace, refused.level, refused.needed_level) == (name, "baseline", "privileged")
     assert await api.names(PODS) == []
 
     await run_label_command(api, warning)
     await asyncio.sleep(5)
 
     assert [len(await member.names(PODS)) for member in (east, west)] == [1, 1]
-    assert await read_refused_workloads(east.client) == []
     assert "PodSecurity" not in (await api.put(agent(name))).warnings
     await api.delete(DEPLOYMENTS, "agent")
     await api.patch(NAMESPACES, name, {"metadata": {"labels": {ENFORCE: None}}})

@@ -1,6 +1,7 @@
 """A driver that fails or does not respond affects only its own volumes."""
 
 import asyncio
+import dataclasses
 
 import grpc
 import pytest
@@ -12,7 +13,7 @@ from cluster.kubelet.csi.drivers import CsiDrivers
 from cluster.kubelet.pods.api_objects import Reference
 from cluster.kubelet.resources import plugin_registry
 from cluster.kubelet.resources.plugin_registry import PluginRegistry
-from cluster.kubelet.volumes import nfs, statistics
+from cluster.kubelet.volumes import full_claims, nfs, statistics
 from cluster.kubelet.volumes.manager import Volumes
 from tests.compare.storage.driver import ScriptedDriver
 from tests.csi_driver import NAME
@@ -64,6 +65,23 @@ async def test_late_usage_is_reported_by_a_later_request(directory, monkeypatch)
         [entry] = await until(entries)
     assert (entry["capacityBytes"], entry["usedBytes"], entry["inodesFree"]) == (1000, 300, 7)
     assert driver.reached.count("NodeGetVolumeStats") == 1
+
+
+async def test_a_claim_that_fills_up_is_reported(directory, monkeypatch):
+    driver = ScriptedDriver(directory, (NodeCapability.STATISTICS,), mounts=False)
+    async with driver.running(), kubelet(directory, Api(), driver) as service:
+        volume = dataclasses.replace(await service.volumes.claimed(pod("p1"), claim("Filesystem")), claim="data")
+        watch = full_claims.FullClaims(lambda: [pod("p1")], lambda _: {"data": volume})
+        monkeypatch.setattr(statistics, "DRIVER_WAIT_SECONDS", None)
+        await watch.check()
+        assert watch.problems() == []
+
+        monkeypatch.setattr(full_claims, "NEARLY_FULL", 0.35)
+        await watch.check()
+
+    [problem] = watch.problems()
+    assert (problem.reason, problem.used, problem.is_critical) == ("VolumeFillingUp", 400, False)
+    assert (problem.volume, problem.claim.partition("/")[2]) == (claim("Filesystem").volume["metadata"]["name"], "data")
 
 
 class ApiWithRepublishing(Api):

@@ -1,4 +1,4 @@
-"""A problem that the kubelet finds reaches the Node, the metric, the claim's Events and `provision status`."""
+"""A problem that the kubelet finds reaches the Node, the metric and the claim's Events."""
 
 import asyncio
 
@@ -8,10 +8,6 @@ from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.registration import NodeRegistration
 from cluster.kubelet.node.status import MachineFacts
 from cluster.kubelet.volumes.report import PROBLEM, VolumeReport
-from provisioner.actions.status.model import ClusterStatus
-from provisioner.actions.status.overview import exit_code, summarize
-from provisioner.actions.status.text import status_json, status_lines
-from provisioner.actions.status.volumes import finding_of
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
 from tests.fakes.fake_runtime import FakeRuntime
@@ -81,19 +77,6 @@ def test_an_event_warns_the_claim_but_none_on_another_node():
         assert all(LARGE.remedy in each["message"] and "\n" not in each["message"] for each in warnings)
 
     virtual_time.run(play())
-
-
-def test_the_status_advises_on_each_problem_and_a_warning_can_be_acknowledged():
-    problems = [VolumeProblem(LARGE.reason, LARGE.message, f"pvc-{name}", claim=f"shop/{name}") for name in "xy"]
-    status = ClusterStatus("c", "cluster", "local", True, [], [])
-    status.volume_problems = [finding_of("a", problem) for problem in problems]
-
-    assert "healthy, but needs attention" in status_lines(status)[0]
-    assert [each["finding"] for each in status_json(status)["advice"]] == [f"VolumeOverSize.shop.{n}" for n in "xy"]
-    assert exit_code([summarize(status, "")]) == 5
-
-    status.acknowledged = {f"VolumeOverSize.shop.{name}": "2099-01-01" for name in "xy"}
-    assert exit_code([summarize(status, "")]) == 0
 
 
 def test_every_reason_has_a_remedy():

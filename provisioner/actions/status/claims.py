@@ -1,4 +1,4 @@
-"""Whether the local claims would survive their nodes."""
+"""What `provision status` says about claims and drills that have no problem."""
 
 import datetime as dt
 from collections.abc import Iterable, Iterator
@@ -10,16 +10,24 @@ from cluster.api.storage.replicas import is_replicated
 from cluster.client.rest import ApiClient
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.selection import list_all
-from cluster.data.kinds import CLAIMS
+from cluster.data.backups.drill_schedule import describe_recovery
+from cluster.data.kinds import CLAIMS, DRILLS
 from cluster.data.replicas.survival import NOT_CHECKED, local_claims, verdicts
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.timestamps import format_time
 from cluster.wording import pluralize, printable
+from provisioner.actions.lost_data.restore import list_if_served
 from provisioner.actions.status.model import ClusterStatus, ReplicatedClaim
 
-_GRACE = dt.timedelta(minutes=15)
-"""A reboot or a first copy usually takes less. The alert ReplicatedClaimAtRisk waits as long."""
 _SHOWN = 10
+
+
+async def read_drills(client: ApiClient) -> list[str]:
+    """Return when each Drill last recovered its application. Raises ApiError."""
+    return [
+        printable(f"Drill {key_of(drill)} {describe_recovery((drill.get('status') or {}).get('lastRecovery'))}.")
+        for drill in await list_if_served(client, DRILLS)
+    ]
 
 
 async def read_local_claims(client: ApiClient, now: dt.datetime) -> tuple[list[ReplicatedClaim], list[str]]:
@@ -27,10 +35,12 @@ async def read_local_claims(client: ApiClient, now: dt.datetime) -> tuple[list[R
     if not (claims := await list_all(client, CLAIMS)):
         return [], []
     volumes, namespaces = await list_all(client, VOLUMES), await list_all(client, resources.NAMESPACES)
-    return judge_claims(local_claims(claims, volumes, namespaces), now)
+    return describe_claims(local_claims(claims, volumes, namespaces), now)
 
 
-def judge_claims(pairs: Iterable[tuple[Object, Object]], now: dt.datetime) -> tuple[list[ReplicatedClaim], list[str]]:
+def describe_claims(
+    pairs: Iterable[tuple[Object, Object]], now: dt.datetime
+) -> tuple[list[ReplicatedClaim], list[str]]:
     """Pure."""
     by_key = {key_of(claim): (claim, volume) for claim, volume in pairs}
     replicated = [
@@ -42,8 +52,6 @@ def judge_claims(pairs: Iterable[tuple[Object, Object]], now: dt.datetime) -> tu
             message=verdict.message,
             complete_until=format_time(time) if (time := verdict.complete_until) else "",
             copy_age_seconds=max(0, round((now - time).total_seconds())) if time else None,
-            is_critical=verdict.is_down or verdict.reason == NOT_CHECKED,
-            needs_attention=not verdict.survives and now - verdict.since >= _GRACE,
             missing_writes=verdict.missing_writes,
         )
         for verdict in verdicts(by_key.values(), now)
@@ -52,20 +60,19 @@ def judge_claims(pairs: Iterable[tuple[Object, Object]], now: dt.datetime) -> tu
 
 
 def claim_lines(status: ClusterStatus) -> Iterator[str]:
-    """Pure. The advice has the messages of the critical claims."""
+    """Pure. A risk is mentioned here until it has lasted long enough to be a problem."""
     surviving = [claim for claim in status.replicated_claims if claim.survives]
     surviving.sort(key=lambda claim: -(claim.copy_age_seconds or 0))
     for claim in surviving[:_SHOWN]:
         yield f"Claim {claim.name} would survive node {claim.node}. Its copy is at most {claim.copy_age_seconds} s old."
     if more := len(surviving[_SHOWN:]):
         yield f"{pluralize(more, 'more claim')} would survive too, with copies that are no older."
-    for claim in status.replicated_claims:
-        if claim.reason == NOT_CHECKED:
-            yield f"Claim {claim.name} may not survive node {claim.node}. {claim.message}"
-        elif claim.is_critical:
-            yield f"Claim {claim.name} is unavailable on node {claim.node}."
-        elif not claim.survives:
-            yield f"Claim {claim.name} would not survive node {claim.node}. {claim.message}"
+    for claim in (claim for claim in status.replicated_claims if not claim.survives):
+        if not any(
+            f"Claim {claim.name} " in each.message and claim.message in each.message for each in status.problems
+        ):
+            verb = "may" if claim.reason == NOT_CHECKED else "would"
+            yield f"Claim {claim.name} {verb} not survive node {claim.node}. {claim.message}"
     if names := status.unreplicated_claims:
         subject = f"Claim {names[0]}" if len(names) == 1 else f"{len(names)} local claims"
         nodes = "its node" if len(names) == 1 else "their nodes"
