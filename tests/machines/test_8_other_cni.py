@@ -30,7 +30,7 @@ def test_cluster_runs_with_a_third_party_cni_configuration_and_a_chained_plugin(
 
         def failing_status():
             output = operator.provision("status", site.name).out
-            return "cannot create Pod sandboxes" in output and output
+            return "NodeCannotStartPods" in output and output
 
         status = eventually(failing_status, "status reports the missing plugin", timeout=120)
         assert "is not healthy" in status

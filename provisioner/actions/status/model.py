@@ -52,8 +52,6 @@ class HostStatus:
     """Days until the host's first certificate expires."""
     not_renewed: list[str] = field(default_factory=list)
     """A message for each certificate whose renewal is overdue."""
-    sandboxes: str = ""
-    """The reason why the node cannot create Pod sandboxes; empty if no Pod is waiting for that reason."""
     alarms: list[str] = field(default_factory=list)
     """The alarms of the host's etcd member."""
     etcd_lacks_data: bool = False

@@ -45,7 +45,6 @@ from provisioner.actions.status.model import (
 )
 from provisioner.actions.status.offsite import OffsiteStatus, summarize_copy
 from provisioner.actions.status.problems import read_list, version_without_list
-from provisioner.actions.status.sandboxes import read_sandbox_failures
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.status.volume_moves import read_volume_moves
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
@@ -113,12 +112,11 @@ async def read_status(run: Run, *, hosts_only: bool = False) -> ClusterStatus:
     await _compare_stores(run, hosts, taken)
     members = await compare_with_hosts(run, [host for host in run.spec.hosts if host.name in taken])
     monitored = await _monitoring(run, hosts)
-    nodes, sandbox_failures = await _nodes(run, hosts)
+    nodes = await _nodes(run, hosts)
     why = {host.name: NO_API for host in run.spec.hosts} if nodes is None else not_ready(run.spec, nodes, strict=True)
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
             status.node = why.get(host.name) or status.node or "Ready"
-            status.sandboxes = sandbox_failures.get(host.name, "")
             node = next((node for node in nodes or () if node["metadata"]["name"] == host.name), None)
             add_node_status(status, node)
             status.has_outdated_labels = node is not None and _has_outdated_labels(node, host)
@@ -130,7 +128,6 @@ async def read_status(run: Run, *, hosts_only: bool = False) -> ClusterStatus:
         not s.reachable
         and not s.idle_units
         and not (s.has_outdated_store or s.is_excluded or s.hold)
-        and not s.sandboxes
         and not (s.cordoned_for or s.unfinished_packages)
         and not _is_etcd_disk_full(run, s)
         and s.etcd in ("", "healthy")
@@ -430,20 +427,19 @@ async def _compare_stores(run: Run, hosts: Sequence[HostStatus], responding: Col
         host.etcd = "unhealthy" if host.has_outdated_store else host.etcd
 
 
-async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> tuple[list[Object] | None, dict[str, str]]:
-    """Return the Nodes, or None if the API does not respond, and their sandbox failures."""
+async def _nodes(run: Run, hosts: Sequence[HostStatus]) -> list[Object] | None:
+    """Return the Nodes, or None if the API does not respond."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
-        return None, {}
+        return None
     try:
         async with (
             asyncio.timeout(CHECKS_TIMEOUT if any(host.apiserver == "ready" for host in hosts) else HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
-            nodes = list((await client.list(resources.NODES))["items"])
-            return nodes, await read_sandbox_failures(client)
+            return list((await client.list(resources.NODES))["items"])
     except (ApiError, TimeoutError, OSError):
-        return None, {}
+        return None
 
 
 def add_node_status(status: HostStatus, node: Object | None) -> None:

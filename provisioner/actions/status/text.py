@@ -232,9 +232,6 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     listed = {problem.reason for problem in status.problems if host_of(problem) == host.name}
     if host.node not in ("", "Ready", NO_API) and not host.idle_units and "KubeNodeNotReady" not in listed:
         remarks.append(f"node{since}: {host.node}.")
-    if host.sandboxes:
-        place = "/etc/cni/net.d and /opt/cni/bin" if "network" in host.sandboxes else "`journalctl -u containerd`"
-        remarks.append(f"cannot create Pod sandboxes: {host.sandboxes}. Check {place}.")
     if host.takes_no_pods and not (status.unfinished or host.cordoned_for or "NodeCordoned" in listed):
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks

@@ -21,7 +21,6 @@ from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.actions.adopt import read_hosts
 from provisioner.actions.describe import ClusterOptions, DescribedCluster, describe_options, describe_record
 from provisioner.actions.inventory_file import InventoryFile
-from provisioner.actions.status.sandboxes import sandbox_failures
 from provisioner.errors import InventoryError
 from provisioner.phases.join_nodes import not_ready
 from provisioner.phases.operator_files import read_operator_files
@@ -159,21 +158,6 @@ def test_provisioning_does_not_wait_for_the_operators_cni(tmp_path: pathlib.Path
     assert bool(not_ready(spec, nodes)) is waits
     assert not_ready(spec, nodes, strict=True)
     assert not_ready(spec, [])
-
-
-@pytest.mark.parametrize(
-    "why", ["failed to setup network for sandbox", "failed to create containerd container: failed to stat parent"]
-)
-def test_sandbox_failure_counts_while_a_pod_waits_for_a_fault_of_the_node(why: str) -> None:
-    fault = f"Failed to create pod sandbox: {why}"
-    messages = {"waiting": fault, "started": fault, "deleted": fault, "invalid": "runtimeclass not found"}
-    events = [{"involvedObject": {"uid": uid}, "message": message} for uid, message in messages.items()]
-    pods = [
-        {"metadata": {"uid": uid}, "spec": {"nodeName": uid}, "status": {"podIP": address}}
-        for uid, address in (("waiting", ""), ("started", "10.244.0.2"), ("invalid", ""))
-    ]
-
-    assert sandbox_failures(events, pods) == {"waiting": fault}
 
 
 def test_earlier_issuers_stay_accepted_until_the_inventory_lists_the_accepted_ones(tmp_path):

@@ -2,15 +2,17 @@
 
 from cluster.api.resources import NAMESPACES, NODES
 from cluster.api.storage.local_volumes import host_of_volume, is_local
+from cluster.controller_manager.problems.hosts import silence
+from cluster.controller_manager.problems.hosts.nodes import is_down
 from cluster.controller_manager.problems.observed import Observed
 from cluster.controller_manager.volumes.local_volumes import hostname_of
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.data.replicas.survival import data_claims
-from cluster.machinery.objects import Object, is_ready, key_of, name_of
+from cluster.machinery.objects import Object, key_of, name_of
 from cluster.problems import Ref
 from cluster.shell_quoting import shell_command
 
-KINDS = (CLAIMS, VOLUMES, NAMESPACES, NODES)
+KINDS = (CLAIMS, VOLUMES, NAMESPACES, *silence.KINDS)
 
 
 def bound_claims(observed: Observed) -> list[tuple[Object, Object]]:
@@ -27,9 +29,9 @@ def node_of(observed: Observed, volume: Object) -> Object | None:
     return observed.shared(_nodes_by_hostname).get(host_of_volume(volume)) if is_local(volume) else None
 
 
-def if_down(node: Object | None) -> Ref | None:
+def if_down(observed: Observed, node: Object | None) -> Ref | None:
     """Return the reference to a Node that does not work, whose problem then explains those of its claims."""
-    return None if node is None or is_ready(node) else Ref(NODES.kind, name=name_of(node))
+    return Ref(NODES.kind, name=name_of(node)) if node and is_down(observed, name_of(node)) else None
 
 
 def describe_command(obj: Object) -> str:

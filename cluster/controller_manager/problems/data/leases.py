@@ -33,9 +33,11 @@ def _find(observed: Observed) -> Iterator[Problem]:
             # A node that has paused a Pod does not report which of two leases has ended. A federation's needs a person.
             if fences.is_paused_on(node, pod):
                 is_federated = any(fence.covers(pod) for fence in federated)
-                yield _problem(pod, node, "is paused: its node has lost the lease", is_federated)
+                yield _problem(observed, pod, node, "is paused: its node has lost the lease", is_federated)
             elif why := next(_refusals(pod), ""):
-                yield _problem(pod, node, f"is fenced: {why}", fences.NAME in why or namespace not in replicated)
+                yield _problem(
+                    observed, pod, node, f"is fenced: {why}", fences.NAME in why or namespace not in replicated
+                )
 
 
 def _refusals(pod: Object) -> Iterator[str]:
@@ -46,13 +48,13 @@ def _refusals(pod: Object) -> Iterator[str]:
             yield waiting.get("message") or "its node has no lease"
 
 
-def _problem(pod: Object, node: Object, state: str, is_federated: bool) -> Problem:
+def _problem(observed: Observed, pod: Object, node: Object, state: str, is_federated: bool) -> Problem:
     return Problem(
         "PodWaitsForLease",
         printable(f"Pod {key_of(pod)} {state.rstrip('.')}."),
         about=ref_of(pod),
         cause="FederationLease" if is_federated else "ClaimLease",
-        caused_by=if_down(node),
+        caused_by=if_down(observed, node),
         severity=Severity.CRITICAL,
         grace=_GRACE,
         remedy=_FEDERATION_REMEDY if is_federated else _CLAIM_REMEDY,

@@ -18,10 +18,11 @@ from cluster.controller_manager.problems.observed import Check, Observed
 from cluster.data.applications.contents import is_retained
 from cluster.data.backups.lost_claims import CLAIM_LOST, loss_problems, marked_loss
 from cluster.data.kinds import CLAIMS, RESTORES, SCHEDULES
-from cluster.data.replicas.survival import WAITS
+from cluster.data.replicas.survival import WAIT_SECONDS, WAITS
 from cluster.machinery.objects import Object, is_being_deleted, key_of
 from cluster.problems import Problem, Severity
 
+_NOTICE_SECONDS = 15.0
 _REGISTRATION_SECONDS = 60.0
 """A kubelet whose Node was deleted creates it again sooner."""
 
@@ -34,13 +35,15 @@ def _find(observed: Observed) -> Iterator[Problem]:
             marked.append((claim, why))
         elif node is None and host and is_local(volume) and not _has_replica(claim):
             homeless.append((claim, f"node {host} is no longer in the cluster"))
-        elif (down := if_down(node)) and not is_replicated(volume):
+        elif (down := if_down(observed, node)) and not is_replicated(volume):
             yield Problem(
                 WAITS,
                 f"Claim {key_of(claim)} is unavailable, because its files are on node {down.name}.",
                 about=ref_of(claim),
                 cause="NodeDown",
                 caused_by=down,
+                grace=_NOTICE_SECONDS,
+                delay=WAIT_SECONDS,
                 remedy="Bring the node back. If it is lost for good, see docs/operate/lost-volumes.md.",
             )
     schedules, restores = observed.all(SCHEDULES), observed.all(RESTORES)

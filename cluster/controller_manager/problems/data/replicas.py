@@ -8,14 +8,12 @@ from cluster.controller_manager.problems.data.claims import KINDS, bound_claims,
 from cluster.controller_manager.problems.observed import Check, Observed
 from cluster.data.kinds import RETAINED
 from cluster.data.replicas.loss_notes import entries_of
-from cluster.data.replicas.survival import NOT_CHECKED, WAITS, Verdict, verdict_of
+from cluster.data.replicas.survival import NOT_CHECKED, WAIT_SECONDS, WAITS, Verdict, verdict_of
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem, Ref, Severity
 from cluster.shell_quoting import shell_command
 
-_WAIT_SECONDS = 300.0
-"""A promotion or a reboot takes less."""
 _RISK_SECONDS = 900.0
 """A reboot or a first copy usually takes less."""
 _RESUME_SECONDS = 30.0
@@ -37,7 +35,7 @@ def _find(observed: Observed) -> Iterator[Problem]:
         if is_replicated(volume):
             verdict = verdict_of(claim, volume, observed.now)
             if verdict.is_down:
-                yield _unavailable(claim, verdict, if_down(node_of(observed, volume)))
+                yield _unavailable(claim, verdict, if_down(observed, node_of(observed, volume)))
             elif not verdict.survives:
                 yield _at_risk(claim, verdict)
             yield from _missing_writes(claim, verdict)
@@ -53,7 +51,7 @@ def _unavailable(claim: Object, verdict: Verdict, node: Ref | None) -> Problem:
         cause=verdict.reason,
         caused_by=node,
         severity=Severity.CRITICAL,
-        delay=_WAIT_SECONDS,
+        delay=WAIT_SECONDS,
     )
 
 
