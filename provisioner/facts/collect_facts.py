@@ -18,6 +18,12 @@ import sys
 import time
 from typing import Any
 
+HELPERS = {
+    "lease-guard.service": "kubelet.service",
+    **dict.fromkeys(("etcd-guard.service", "etcd-snapshot.timer", "etcd-defragment.timer"), "etcd.service"),
+    **dict.fromkeys(("renew-certificates.timer", "host-maintenance.timer"), "multi-user.target"),
+}
+"""Each guard and timer, and the unit with which it should run."""
 PROGRAMS = ("systemctl", "tar", "useradd", "mount")
 RECORDS = "/var/lib/hanse/files"
 PRELOADED_IMAGES = "/var/lib/containerd/hanse-preloaded"
@@ -269,6 +275,18 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
     return states
 
 
+def stopped_helpers() -> "list[str]":
+    """Return the installed guards and timers that do not run, although their service does."""
+    installed = {unit: service for unit, service in HELPERS.items() if os.path.exists(f"/etc/systemd/system/{unit}")}
+    names = sorted({*installed, *installed.values()})
+    if not names:
+        return []
+    done = subprocess.run(["systemctl", "is-active", *names], capture_output=True, text=True, check=False)
+    states = dict(zip(names, done.stdout.split()))  # noqa: B905 - the host's Python may be older
+    stopped = [unit for unit in installed if states.get(unit) in ("inactive", "failed")]
+    return [unit for unit in stopped if states.get(installed[unit]) == "active"]
+
+
 def cgroup_driver(root: str = "") -> str:
     """Return the cgroup driver that the node was installed with; empty if the host is not a node yet."""
     if not os.path.exists(f"{root}{RECORDS}/node.json"):
@@ -343,6 +361,7 @@ def main() -> None:
         "files_hash": installed_files_hash(),
         "certificates": certificates(),
         "sent_certificates": sent_certificates(),
+        "stopped_helpers": stopped_helpers() if has_systemd else [],
         "units": units(request["units"]) if has_systemd else {},
     }
     print(json.dumps(facts))  # noqa: T201 - the provisioner reads stdout

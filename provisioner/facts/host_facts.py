@@ -157,6 +157,8 @@ class HostFacts:
     preloaded_images: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The names of the images of each imported archive, by its SHA-256."""
     units: Mapping[str, UnitFacts] = field(default_factory=dict)
+    stopped_helpers: Sequence[str] = ()
+    """The guards and timers that do not run, although their service does."""
 
     def unit(self, name: str) -> UnitFacts:
         return self.units.get(name, UnitFacts())

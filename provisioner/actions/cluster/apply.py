@@ -68,6 +68,7 @@ from provisioner.phases.require_dead import was_installed
 from provisioner.phases.settings.own_ca import install_own_ca
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
+from provisioner.phases.start_helpers import start_helpers
 from provisioner.phases.start_monitoring import monitoring_differs, start_monitoring
 from provisioner.phases.start_name_servers import start_name_servers
 from provisioner.phases.validate_hosts import check_facts
@@ -84,6 +85,7 @@ from provisioner.state import ClusterRecord
 BUILD = "Build the bundle"
 MEMBER_ADDRESSES = "Check etcd's addresses"
 CLIENT_ADDRESSES = "Check the new addresses"
+HELPERS = "Start guards and timers"
 
 RunFactory = Callable[[DescribedCluster], Run]
 
@@ -187,6 +189,8 @@ def _plan_services(work: "Convergence") -> None:
     start(Phase.START_NAME_SERVERS, start_name_servers, [addons])
     if hosts_of(Phase.START_MONITORING, work.run.spec):  # the add-ons include Prometheus' RBAC rules
         work.add(Phase.START_MONITORING, Step(work.start_monitoring, work.is_monitored), [addons, *nodes])
+    if work.action(HELPERS).effects:
+        work.add(HELPERS, run_once(lambda: start_helpers(work.run.present)), [addons, *nodes])
     if has_etcd:
         compare = Action("etcd/compare", "compare etcd's members with the hosts")
         work.builder.add(compare, run_once(lambda: require_matching_members(work.run)))
@@ -275,6 +279,12 @@ class Convergence:
             *self._address_changes(),
             *(change for change in make_plan(run.spec, self.observed) if change.host not in unseen),
             *(Change(Phase.CHECK_HOSTS, "inspect the host and repair what differs", name) for name in self.uninspected),
+            *(
+                Change(HELPERS, f"start {unit}", name)
+                for name, facts in self.observed.facts.items()
+                for unit in facts.stopped_helpers
+                if name not in unseen
+            ),
         ]
         self.has_changes = bool(self._changes or self.network)
         self._changes += [*self.network, Change(BUILD, "build the installed release")]
