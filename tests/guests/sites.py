@@ -44,7 +44,7 @@ class GuestSite(Site):
         """Return the report of `provision status` once it finds no fault."""
 
         def report() -> Any:
-            done = self.operator.provision("status", self.name, "--json")
+            done = self.operator.provision("status", self.name, "--hosts", "--json")
             print(done.out[-3000:] if done.code else "", end="")
             return done.code == 0 and json.loads(done.out.splitlines()[-1])
 

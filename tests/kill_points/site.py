@@ -68,7 +68,7 @@ class Site:
         return list(json.loads(self.kubectl("get", *arguments, "-o", "json"))["items"])
 
     def status(self) -> dict[str, Any]:
-        done = self.provision("status", self.name, "--json")
+        done = self.provision("status", self.name, "--hosts", "--json")
         return dict(json.loads(done.out.splitlines()[-1])) if done.out else {"healthy": False, "why": done.err}
 
     def settled_status(self) -> dict[str, Any]:

@@ -60,7 +60,7 @@ def read_note(home):
 
 
 def wait_until_healthy(operator):
-    eventually(lambda: operator.provision("status", NAME).code == 0, "the cluster is healthy", timeout=120)
+    eventually(lambda: operator.provision("status", NAME, "--hosts").code == 0, "the cluster is healthy", timeout=120)
 
 
 def test_three_masters_are_created_and_a_second_run_changes_nothing(home, federation):

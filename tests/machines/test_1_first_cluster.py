@@ -63,7 +63,7 @@ def test_a_service_that_reloads_counts_as_running(cluster: Operator) -> None:
         on_host(cluster, 4, begin)
         eventually(lambda: state() == "reloading", "the reload begins")
 
-        done = cluster.provision("status", NAME)
+        done = cluster.provision("status", NAME, "--hosts")
 
         assert (done.code, state()) == (0, "reloading"), done.out + done.err
     finally:

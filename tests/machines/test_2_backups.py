@@ -104,7 +104,8 @@ def test_schedule_reports_its_failure_and_recovers(database, cluster):
     source = database("scheduled", "claim:store").install()
     source.backup("schedule", "--cron=@daily", "--keep-last=1")
     source.wait_for("backupschedule", "backup", lambda status: status.get("conditions"))
-    assert "backup-scheduled/backup failed: claim store does not exist" in cluster.provision("status", NAME).out
+    failure = "backup-scheduled/backup failed: claim store does not exist"
+    eventually(lambda: failure in cluster.provision("status", NAME).out, "the status has the failure")
 
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "64Mi"}}}
     store = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "store"}, "spec": spec}
@@ -164,7 +165,7 @@ def test_a_copy_cannot_act_as_the_original_until_it_is_released(database, cluste
     assert not any(reaches(*target) for target in outside)
     assert copy.get("cronjob", "mail")["spec"]["suspend"]
     assert copy.get("service", "web")["spec"]["type"] == "ClusterIP"
-    assert hold["release"] in cluster.provision("status", NAME).out
+    eventually(lambda: hold["release"] in cluster.provision("status", NAME).out, "the status lists the copy")
 
     options = hold["release"].removeprefix("provision backup release ").split()
     assert cluster.provision("backup", "release", *options).code == 0
@@ -172,7 +173,7 @@ def test_a_copy_cannot_act_as_the_original_until_it_is_released(database, cluste
     eventually(lambda: all(reaches(*target) for target in outside), "the copy is open", timeout=60)
     assert not copy.get("cronjob", "mail")["spec"]["suspend"]
     assert copy.get("service", "web")["spec"]["type"] == "NodePort"
-    assert hold["release"] not in cluster.provision("status", NAME).out
+    eventually(lambda: hold["release"] not in cluster.provision("status", NAME).out, "the hold has ended")
 
 
 @long_run
@@ -207,7 +208,8 @@ def test_lost_contents_are_reported_and_restored_and_damage_is_found(database, c
     edit(schedule="@every 1s")
     source.wait_for_reason("ClaimEmptied")
     edit(schedule="@yearly")
-    assert f"The last good backup is {good}" in cluster.provision("status", NAME).out
+    last_good = f"The last good backup is {good}"
+    eventually(lambda: last_good in cluster.provision("status", NAME).out, "the status names the good backup")
     source.sh("echo later > /data/row")
     restored = source.restore_volumes(existingData="SetAside", stopWorkloads=True, claimTemplates=["data-db"])
     assert restored["backup"]["name"] == good

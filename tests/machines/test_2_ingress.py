@@ -100,14 +100,14 @@ def test_a_restriction_that_cannot_be_enforced_denies_until_the_advised_command(
     assert (created.code, command.split()[:2]) == (0, ["kubectl", "annotate"]), created.err
     eventually(lambda: status_code() == "403", "requests are denied")
     eventually(lambda: command in cluster.kubectl("describe", "ingress", "web", "-n", namespace), "an Event says why")
-    assert command in cluster.provision("status", NAME).out
+    eventually(lambda: command in cluster.provision("status", NAME).out, "the status has the command")
 
     cluster.kubectl(*command.split()[1:])
     eventually(lambda: status_code() == "200", "the Ingress is served")
     allow_list = "traefik.ingress.kubernetes.io/whitelist-source-range=192.0.2.0/24"
     cluster.kubectl("annotate", "ingress", "web", "-n", namespace, allow_list)
     eventually(lambda: status_code() == "403", "another controller's allow list is enforced")
-    assert "denied" not in cluster.provision("status", NAME).out
+    eventually(lambda: command not in cluster.provision("status", NAME).out, "the problem has ended")
 
 
 def test_tls_host_is_served_by_an_ingress_and_a_gateway(

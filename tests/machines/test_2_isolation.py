@@ -106,13 +106,13 @@ def test_role_edit_reaches_no_node_until_an_administrator_runs_the_named_command
         assert command in refused.err
         assert command in accepted.err
         eventually(lambda: command in cluster.kubectl("describe", "daemonset/agent", here), "an Event has the command")
-        assert command in cluster.provision("status", NAME).out
+        eventually(lambda: command in cluster.provision("status", NAME).out, "the status has the command")
         assert "Forbidden" in cluster.try_kubectl(*command.split()[1:], tenant).err
 
         cluster.kubectl(*command.split()[1:])
 
         cluster.kubectl("rollout", "status", "daemonset/agent", here, "--timeout=100s")
         assert "Seccomp:\t2" in cluster.kubectl("exec", "daemonset/agent", here, "--", "cat", "/proc/1/status")
-        assert command not in cluster.provision("status", NAME).out
+        eventually(lambda: command not in cluster.provision("status", NAME).out, "the problem has ended")
     finally:
         cluster.kubectl("delete", "namespace", namespace, "--wait=false")

@@ -37,4 +37,4 @@ def test_losing_a_master(cluster: Operator, number: int) -> None:
         started = cluster.provision("machines", "start", NAME, machine)
         assert started.code == 0, started.err
 
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "everything is well again", timeout=60)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "everything is well again", timeout=60)

@@ -46,7 +46,7 @@ def test_rotate_renews_all_certificates_without_restarts(cluster: Operator) -> N
     changed = {path.name for path, content in before.items() if path.read_bytes() != content}
     assert "apiserver.crt" in changed
     assert "ca.crt" not in changed
-    assert cluster.provision("status", NAME).code == 0
+    assert cluster.provision("status", NAME, "--hosts").code == 0
     assert "Nothing to do" in cluster.provision("cluster", NAME).out
     cluster.kubectl("get", "nodes")
 

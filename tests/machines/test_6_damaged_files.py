@@ -47,6 +47,6 @@ def test_truncated_files_are_repaired_by_the_next_run(cluster: Operator, cut: in
         now = look(cluster, address)
         others = {path for path in now.keys() | before[address].keys() if now.get(path) != before[address].get(path)}
         assert all(path.startswith("/etc/kubernetes/pki/") for path in others), others  # these are reissued
-    status = cluster.provision("status", NAME)
+    status = cluster.provision("status", NAME, "--hosts")
     assert status.code == 0, status.out + status.err
     assert "Nothing to do" in cluster.provision("cluster", NAME).out

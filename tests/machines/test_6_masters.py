@@ -86,7 +86,7 @@ class Masters(KubectlUser):
     def assert_converged(self) -> None:
         again = self.provision("cluster", NAME)
         assert "Nothing to do" in again.out, again.out + again.err
-        eventually(lambda: self.provision("status", NAME).code == 0, "all is healthy", timeout=60)
+        eventually(lambda: self.provision("status", NAME, "--hosts").code == 0, "all is healthy", timeout=60)
 
 
 @pytest.fixture(scope="module")
@@ -190,5 +190,5 @@ def test_removal_that_would_lose_quorum_is_rejected(masters: Masters) -> None:
         assert masters.provision("machines", "start", NAME, dead).code == 0
 
     assert f"etcd accepts no new member while member {dead} is down" in done.err
-    eventually(lambda: masters.provision("status", NAME).code == 0, "all is healthy", timeout=90)
+    eventually(lambda: masters.provision("status", NAME, "--hosts").code == 0, "all is healthy", timeout=90)
     masters.assert_converged()

@@ -124,7 +124,7 @@ def test_rejected_nftables_ruleset_is_reported(cluster: Operator) -> None:
         assert "kube-proxy: nftables refused" in status.out
     finally:
         on_host(cluster, VICTIM, "systemctl stop owner")
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "all is well", timeout=60)
 
 
 def test_node_partitioned_from_the_masters(cluster: Operator) -> None:
@@ -189,7 +189,7 @@ def test_no_pods_are_evicted_when_most_nodes_are_unreachable(cluster: Operator) 
     finally:
         for number, address in addresses.items():
             on_host(cluster, number, "systemctl start kubelet", address=address)
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "all is well", timeout=60)
 
 
 @pytest.fixture
@@ -212,7 +212,7 @@ def small_disk(cluster: Operator) -> Iterator[None]:
     cluster.kubectl("drain", NODE, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=60s")
     on_host(cluster, VICTIM, "systemctl stop kubelet; umount -l /var/lib/kubelet; systemctl start kubelet")
     cluster.kubectl("uncordon", NODE)
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "all is well", timeout=60)
 
 
 @pytest.mark.usefixtures("small_disk")

@@ -31,7 +31,7 @@ def end_etcd(cluster: Operator, numbers: tuple[int, ...]) -> None:
 
 
 def until_well(cluster: Operator) -> None:
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is healthy", timeout=90)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "all is healthy", timeout=90)
 
 
 def peers_cut(cluster: Operator, numbers: tuple[int, ...]) -> AbstractContextManager[None]:

@@ -76,7 +76,7 @@ def test_restore_reverts_objects_but_not_resource_versions(cluster: Operator) ->
 
 
 def test_controllers_and_nodes_work_after_the_restore(cluster: Operator) -> None:
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "all nodes are Ready", timeout=60)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "all nodes are Ready", timeout=60)
     cluster.kubectl("-n", "kept", "create", "configmap", "after")
     cluster.kubectl("delete", "namespace", "kept", "--timeout=60s")
 

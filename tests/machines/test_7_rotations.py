@@ -111,7 +111,7 @@ def test_every_certificate_has_expired(cluster: Operator) -> None:
     done = run_runbook(cluster, "certificate_expired")
 
     assert done.code == 0, done.err + done.out
-    assert cluster.provision("status", NAME).code == 0
+    assert cluster.provision("status", NAME, "--hosts").code == 0
     for address in addresses.values():
         _at(cluster, address, TIMER.format("start"))
 

@@ -104,7 +104,7 @@ def test_repair_clears_the_alarm_of_a_full_etcd(cluster: Operator) -> None:
 
     assert done.code == 0, done.err + done.out
     assert on_host(cluster, 1, f"{ETCDCTL} alarm list", address=etcd.host) == ""
-    eventually(lambda: cluster.provision("status", NAME).code == 0, "the cluster is healthy", timeout=120)
+    eventually(lambda: cluster.provision("status", NAME, "--hosts").code == 0, "the cluster is healthy", timeout=120)
 
 
 @long_run

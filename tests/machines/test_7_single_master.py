@@ -82,7 +82,9 @@ def test_quota_is_raised_during_the_alarm(site):
     site.provision({"hosts": [MASTER, WORKER], "etcd": {"quota_bytes": 4 * QUOTA}})
 
     site.kubectl("create", "configmap", "after-the-alarm")
-    eventually(lambda: site.operator.provision("status", site.name).code == 0, "the cluster is healthy", timeout=90)
+    eventually(
+        lambda: site.operator.provision("status", site.name, "--hosts").code == 0, "the cluster is healthy", timeout=90
+    )
 
 
 def test_lost_master_is_restored_on_another_host(site):
@@ -101,7 +103,7 @@ def test_lost_master_is_restored_on_another_host(site):
 
     assert_database_was_kept(site, container)
     assert {node["metadata"]["name"] for node in site.get("nodes")["items"]} == {"n1", "n2"}
-    must(site.operator, "status", site.name)
+    must(site.operator, "status", site.name, "--hosts")
     assert "Nothing to do" in must(site.operator, "cluster", site.name, "--no-merge")
 
 
@@ -119,7 +121,7 @@ def test_advice_restores_the_deleted_master_of_local_machines(operator):
         must(operator, *shlex.split(first_advice(operator, name)["command"])[1:])
 
         assert_database_was_kept(user, container)
-        must(operator, "status", name)
+        must(operator, "status", name, "--hosts")
     finally:
         operator.provision("destroy", name, "--purge")
 

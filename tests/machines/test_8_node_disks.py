@@ -99,6 +99,10 @@ def status(owner):
     return result(owner.try_provision("status", NAME, "--json"))
 
 
+def problems(owner, reason):
+    return [problem for problem in status(owner)["problems"] if problem["reason"] == reason]
+
+
 def path_of(owner, claim):
     return f"{ROOT}/{owner.get('-n', 'shop', 'pvc', claim)['spec']['volumeName']}"
 
@@ -185,9 +189,9 @@ def test_without_its_disk_the_node_creates_nothing_and_no_claim_is_lost(owner):
     owner.kubectl("wait", "node", WORKER, "--for=condition=Ready", "--timeout=100s", timeout=120)
     owner.kubectl("-n", "other", "create", "-f", "-", stdin=application("b", WORKER, {"b": "btrfs"}))
 
-    observed = status(owner)
-    assert (observed["healthy"], observed["lost_claims"]) == (False, [])
-    assert "whether a disk is not mounted" in observed["advice"][0]["manual_step"]
+    [disk] = eventually(lambda: problems(owner, "LocalStorageFailing"), "the status names the disk")
+    assert (status(owner)["healthy"], problems(owner, "ClaimLost")) == (False, [])
+    assert "whether a disk is not mounted" in disk["remedy"]
     refused = owner.try_provision("backup", "restore-lost", NAME, "--json")
     assert (refused.code, len(result(refused)["missing_claims"])) == (1, len(BACKINGS))
     assert "backup.hanse.io/lost" not in str(owner.get("-n", "shop", "pvc"))
@@ -203,7 +207,7 @@ def test_the_pods_start_by_themselves_when_the_disk_returns(owner):
     assert in_shop(owner, "cat /claims/*/log") == "before the reboot\npreStop\nTERM\n" * len(BACKINGS)
     assert len(owner.get("-n", "shop", "pods", "-l", "app=db")["items"]) == 1, "the terminated Pod is gone"
     owner.kubectl("-n", "other", "wait", "deployment/b", "--for=condition=Available", "--timeout=100s", timeout=120)
-    assert status(owner)["healthy"]
+    eventually(lambda: status(owner)["healthy"], "the cluster is healthy")
     owner.kubectl("-n", "other", "delete", "deployment/b", "pvc/b")
 
 
@@ -211,9 +215,8 @@ def test_the_status_names_a_volume_that_a_mount_hides(owner):
     on_host(owner, MASTER, f"mkdir /srv/new; mount --bind /srv/new {ROOT}")
     wait_for(owner, MASTER, "VolumeHidden")
 
-    observed = status(owner)
-    assert [(each["reason"], each["claim"]) for each in observed["volume_problems"]] == [("VolumeHidden", "other/a")]
-    assert not observed["lost_claims"]
+    [hidden] = eventually(lambda: problems(owner, "LocalClaimFailing"), "the status names the claim")
+    assert (hidden["cause"], hidden["about"]["name"], problems(owner, "ClaimLost")) == ("VolumeHidden", "a", [])
     on_host(owner, MASTER, f"umount {ROOT}")
     wait_for(owner, MASTER, "VolumeHidden", present=False)
 
@@ -225,4 +228,4 @@ def test_the_claims_of_a_replaced_disk_are_restored_once_the_operator_confirms_i
     assert owner.provision("backup", "restore-lost", NAME, f"--lost-disk={WORKER}").count("Restored claim") == 3
 
     assert in_shop(owner, "head -qn1 /claims/*/log") == "first\n" * len(BACKINGS)
-    assert status(owner)["healthy"]
+    eventually(lambda: status(owner)["healthy"], "the cluster is healthy")

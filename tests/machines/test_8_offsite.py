@@ -71,6 +71,14 @@ def status(person):
     return json.loads(person.try_provision("status", NAME, "--json").out.splitlines()[-1])
 
 
+def repairs(observed):
+    return [
+        advice["command"]
+        for advice in observed["advice"]
+        if not advice["finding"].startswith(("NoReceiver", "NoBackup"))
+    ]
+
+
 def test_wrong_credentials_are_reported_until_they_are_corrected(owner, endpoint, folder):
     assert re.search("no off-site copy.*SignatureDoesNotMatch", owner.try_provision("status", "--all").out)
 
@@ -78,7 +86,7 @@ def test_wrong_credentials_are_reported_until_they_are_corrected(owner, endpoint
     owner.provision("cluster", NAME)
     owner.provision("etcd", "recovery-key", NAME, str(folder / "recovery.key"))
 
-    assert status(owner)["advice"] == []
+    assert repairs(status(owner)) == []
     assert "Nothing to do" in owner.provision("cluster", NAME)
 
 
@@ -134,7 +142,7 @@ def test_bucket_and_recovery_key_restore_the_cluster(owner, people, operator, en
     assert base64.b64decode(successor.get("secret", "late")["data"]["word"]) == b"after the last command"
     assert not list((successor.home / "cache").glob("bundles/*.zst"))
     after = status(successor)
-    assert after["healthy"]
+    assert after["hosts_healthy"]
     # Every restore brings the retired keys back.
-    assert [advice["command"] for advice in after["advice"]] == [f"provision secrets rotate-key {NAME}"]
+    assert repairs(after) == [f"provision secrets rotate-key {NAME}"]
     assert after["offsite"]["location"] != old_location

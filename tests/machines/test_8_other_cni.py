@@ -34,9 +34,9 @@ def test_cluster_runs_with_a_third_party_cni_configuration_and_a_chained_plugin(
 
         status = eventually(failing_status, "status reports the missing plugin", timeout=120)
         assert "is not healthy" in status
-        assert "tuning" in status
+        assert "tuning" in site.kubectl("describe", "pod", pod)
 
         send(site.hosts, 0, "/opt/cni/bin/tuning", pathlib.Path("/usr/lib/cni/tuning").read_bytes())
         assert site.outcome(pod) == "Running"
         assert site.kubectl("exec", pod, "--", "cat", "/proc/sys/net/core/somaxconn") == "777\n"
-        assert "is healthy" in operator.provision("status", site.name).out
+        eventually(lambda: "is healthy" in operator.provision("status", site.name).out, "the problem has ended")

@@ -122,12 +122,12 @@ def test_rebuild_restores_the_claims_that_have_backups_and_names_the_others(owne
 def test_status_reports_a_claim_without_a_backup_until_it_is_deleted(owner):
     status = result(owner.try_provision("status", NAME, "--json"))
     assert not status["healthy"]
-    assert [claim["name"] for claim in status["lost_claims"]] == ["scratch/data-db-0"]
+    assert [each["about"]["namespace"] for each in status["problems"] if each["reason"] == "ClaimLost"] == ["scratch"]
     assert owner.try_provision("backup", "restore-lost", NAME).code == 1
 
     owner.kubectl("delete", "namespace", "scratch")
 
-    assert result(owner.try_provision("status", NAME, "--json"))["healthy"]
+    eventually(lambda: result(owner.try_provision("status", NAME, "--json"))["healthy"], "the cluster is healthy")
 
 
 def test_a_directory_that_is_lost_later_is_reported_and_restored(owner):
@@ -136,7 +136,7 @@ def test_a_directory_that_is_lost_later_is_reported_and_restored(owner):
     login = [f"-i{state}/ssh/id_ed25519", f"-oUserKnownHostsFile={state}/known_hosts", f"root@{address}"]
     assert run(["ssh", *login, "rm", "-r", volume["spec"]["local"]["path"]]).code == 0
     advice = result(owner.try_provision("status", NAME, "--json"))["advice"]
-    assert advice[0]["command"] == f"provision backup restore-lost {NAME}"
+    assert f"provision backup restore-lost {NAME}" in [entry["command"] for entry in advice]
 
     assert "Restored claim shop/data-db-0" in owner.provision("backup", "restore-lost", NAME)
 

@@ -62,7 +62,7 @@ def test_upgrade_pauses_and_blocks_other_changes(cluster: Operator, work: pathli
 
     assert done.code == 0, done.err
     assert f"is paused after {NAME}-1. Done: {NAME}-1; remaining: {NAME}-2" in done.out
-    status = cluster.provision("status", NAME, "--json")
+    status = cluster.provision("status", NAME, "--hosts", "--json")
     report = json.loads(status.out.splitlines()[-1])
     assert status.code == 0, "it serves"
     assert [host["release"] for host in report["hosts"]] == [digest] + [now] * 4

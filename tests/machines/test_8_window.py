@@ -67,7 +67,7 @@ def test_every_host_is_patched_and_rebooted(site: Maintained, tmp_path: pathlib.
     assert (progress.done, progress.left_undone) == (tuple(f"window-{number}" for number in "45123"), ())
     assert site.on_hosts(f"test ! -e /run/reboot-required && {VERSIONS}") == ["2 1 "] * 5
     status = site.status()
-    assert status["healthy"]
+    assert status["hosts_healthy"]
     assert progress.missing_fixes == {FIRST: f"{HELD} (it is held)"}
     assert all(bool(host["patched"]) == (host["name"] != FIRST) for host in status["hosts"])
     assert not any(host["takes_no_pods"] for host in status["hosts"])
@@ -93,4 +93,4 @@ def test_an_update_that_breaks_the_boot_stops_the_window_with_one_message(
     assert f"{FIRST} is not back" in message["message"]
     assert site.on_hosts(VERSIONS, without=FIRST) == ["1 1 "] * 4
     assert not status["healthy"]
-    assert status["maintenance_window"]["command"] == message["command"]
+    assert message["command"] in [problem["command"] for problem in status["problems"]]

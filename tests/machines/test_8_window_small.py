@@ -86,6 +86,6 @@ def test_a_master_and_an_etcd_host_without_a_node_are_patched(operator: Operator
 
         assert site.wait_for_end().done == ("plain-3", "plain-1", "plain-2")
         assert site.on_hosts(f"test ! -e /run/reboot-required && {VERSIONS}") == ["2 1 "] * 3
-        assert site.status()["healthy"]
+        assert site.status()["hosts_healthy"]
         site.provision("destroy", OTHER)
         assert hosts.sh(0, "find /etc /var/lib -name 'host-maintenance*' -o -name patched") == ""

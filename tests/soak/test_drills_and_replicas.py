@@ -291,7 +291,7 @@ def test_a_drill_finds_a_damaged_repository_and_leaves_nothing(sites: Sites) -> 
 
     status = sites.operator.provision("status", EAST).out
     assert "Drill local/notes last recovered the application at" in status
-    assert "Its last run failed" in status
+    wait_until(lambda: "ApplicationDrillFailed" in sites.operator.provision("status", EAST).out, "the status says so")
     wait_until(lambda: temporary not in east.kubectl("get", "namespaces,persistentvolumes"), "the drill left nothing")
 
 

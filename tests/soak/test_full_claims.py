@@ -122,10 +122,10 @@ def test_database_does_not_suffer_from_claims_that_write_without_limit(cluster):
         assert any(
             {each["involvedObject"]["kind"], each["involvedObject"]["name"], each["type"]} == about for each in events
         )
-    assert "default/data-db-0" not in status.out
+    assert "Claim default/data-db-0 on node" not in status.out
 
     assert disk_used(cluster) > before + 1000 * MIB
     cluster.kubectl("delete", "--raw", f"{PROXY}/hanse/volumes/{volume}/copies/n0")
     cluster.kubectl("delete", "pod,pvc", *WRITERS)
     eventually(lambda: disk_used(cluster) < before + 330 * MIB, "the host has the space back", 180)
-    eventually(lambda: "Claim" not in cluster.provision("status", NAME).out, "the status names no claim", 120)
+    eventually(lambda: " on node " not in cluster.provision("status", NAME).out, "the status names no claim", 120)

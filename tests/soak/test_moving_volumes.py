@@ -205,4 +205,4 @@ def test_a_worker_is_replaced_under_load(bank: Bank, report) -> None:
     report("\n".join(line for line in output.splitlines() if re.search("copied|Pods of", line)))
     report(f"The database of {size / 10**9:.1f} GB was stopped for {bank.check():.1f} s, at a load of {load:.0f}.")
     assert bank.node() != old
-    assert bank.status()["healthy"]
+    eventually(lambda: bank.status()["healthy"], "the cluster is healthy")

@@ -225,7 +225,7 @@ def test_lost_state_is_recovered_from_the_offsite_copy(adopter, people, site, ho
     assert old_secret(successor) == b"before"
     advice = json.loads(successor.provision("status", NAME, "--json"))["advice"]
     last_stage_of_rotation = f"provision certs rotate-ca {NAME}"  # left by the previous test
-    assert {step["command"] for step in advice} <= {last_stage_of_rotation}
+    assert {step["command"] for step in advice if step["finding"] != "NoReceiver"} <= {last_stage_of_rotation}
     assert hosts.sh(0, "systemctl start etcd-defragment && systemctl is-active etcd-defragment.timer") == "active\n"
 
 
