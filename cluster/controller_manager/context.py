@@ -16,6 +16,8 @@ from cluster.machinery.objects import Object, name_of
 
 CATCH_UP = 1.0
 """Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
+_UNREAD_IN_CONTAINERS = RUNTIME_FIELDS - {"livenessProbe", "readinessProbe", "startupProbe"}
+"""The probes tell the checks for problems how long a container may take to start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +69,7 @@ class ManagerSettings:
 
 def trimmed_pod(pod: Object) -> Object:
     """Remove the fields of a Pod that no controller reads."""
-    return trim_pod(pod, container_fields=RUNTIME_FIELDS, status_fields=("user", "volumeMounts"))
+    return trim_pod(pod, container_fields=_UNREAD_IN_CONTAINERS, status_fields=("user", "volumeMounts"))
 
 
 class SharedInformers:

@@ -18,7 +18,7 @@ RUNTIME_FIELDS = frozenset(
         "workingDir",
     }
 )  # fmt: skip
-"""The fields of a container that only the kubelet reads."""
+"""The fields of a container that say how the kubelet runs it."""
 
 
 class TrimmedObjectError(ValueError):

@@ -10,6 +10,7 @@ from cluster.controller_manager.problems import alerts, receivers
 from cluster.controller_manager.problems.data import checks as data
 from cluster.controller_manager.problems.hosts import checks as hosts
 from cluster.controller_manager.problems.observed import Check, Kind, NotCheckedError, Observed
+from cluster.controller_manager.problems.workloads import checks as workloads
 from cluster.machinery.objects import is_being_deleted
 from cluster.problems import Findings, Problem, Ref
 
@@ -24,6 +25,8 @@ CHECKS: Sequence[Check] = (
     alerts.CHECK,
 
     *data.CHECKS,
+
+    *workloads.CHECKS,
 
     receivers.CHECK,
 )
