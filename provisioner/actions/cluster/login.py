@@ -8,6 +8,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from cluster.api import resources
+from cluster.api.problems.kinds import CLUSTER_PROBLEMS
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
@@ -22,6 +23,7 @@ _VIEWER = "ui-viewer"
 _BEYOND_NAMESPACES = [
     {"apiGroups": [""], "resources": ["nodes", "persistentvolumes"], "verbs": _READS},
     {"apiGroups": ["storage.k8s.io"], "resources": ["storageclasses"], "verbs": _READS},
+    {"apiGroups": [CLUSTER_PROBLEMS.group], "resources": [CLUSTER_PROBLEMS.plural], "verbs": _READS},
     {"apiGroups": ["metrics.k8s.io"], "resources": ["nodes", "pods"], "verbs": _READS},
 ]
 """Cluster-scoped rules that the upstream `view` role omits, because it is meant for namespaces."""

@@ -15,7 +15,7 @@ const STALE = 60_000; // ms
 const TONES = { critical: "bad", warning: "warn", info: "quiet" };
 const URGENCY = Object.values(TONES);
 
-const keyOf = ({ kind, namespace = "", name = "" }) => `${kind}/${namespace}/${name}`;
+const keyOf = ({ kind, namespace = "", name = "" }) => `${kind}/${kind === "Namespace" ? "" : namespace}/${name}`;
 
 function problemRecord({ metadata: { namespace = "", name, annotations }, status }) {
   const day = annotations?.[ACKNOWLEDGED] ?? "";

@@ -3,28 +3,36 @@
 import { path } from "./api.js";
 import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from "./operations.js";
 import { el, foreign } from "./dom.js";
-import { kindOf, link } from "./kinds.js";
+import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { action, ask, say } from "./components.js";
-import { controllerOf } from "./records.js";
-import { t } from "./i18n.js";
+import { deletionNotes, drainNotes } from "./consequences.js";
+import { NAMES_ONLY } from "./polling.js";
+import { nodeRecord } from "./records.js";
+import { language, t } from "./i18n.js";
 
 const RESTARTED = new Set(["deployments", "statefulsets", "daemonsets"]);
 const SCALED = new Set(["deployments", "statefulsets", "replicasets"]);
 
+const NAMED = 12; // the objects that a note names
+
+/** Return an object's name for a dialog, with its namespace. */
+export function called({ namespace, name }) {
+  return namespace ? t("ask.inNamespace", { name, namespace }) : name;
+}
+
+function rendered(notes) {
+  return notes.map(({ key, given, names, isLoss }) => el("div", { class: isLoss ? "warning" : null },
+    el("p", {}, t(key, { ...given, time: new Date(given.time).toLocaleString(language) })),
+    names.length ? el("p", { class: "main" }, foreign(names.slice(0, NAMED).join(", ")), names.length > NAMED ? ` ${t("overview.others", { n: names.length - NAMED })}` : null) : null));
+}
+
 export class Actions {
   #may = null;
 
-  constructor(app, target, redraw) {
+  constructor(app, target) {
     this.app = app;
     this.target = target;
-    this.redraw = redraw;
-    this.draining = null;
-    this.left = "";
     this.#ask();
-  }
-
-  close() {
-    this.draining?.abort();
   }
 
   async #ask() {
@@ -35,14 +43,14 @@ export class Actions {
     if (kind.name === "cronjobs") asked.run = ["create", kindOf("jobs"), { namespace }];
     if (kind.name === "nodes") asked.evict = ["create", kindOf("pods"), { subresource: "eviction" }];
     this.#may = await this.app.rights.all(asked);
-    this.redraw();
+    this.app.draw();
   }
 
-  /** Run an action and show the outcome: `done`, or the message that `work` returns. */
+  /** Run an action and show its error, or else `done`. */
   async #do(work, done) {
     try {
-      const said = await work();
-      say(done ?? said, "good");
+      await work();
+      if (done) say(done, "good");
     } catch (error) {
       if (error.code === undefined) throw error;
       say(error.message, "bad");
@@ -66,23 +74,22 @@ export class Actions {
 
   async #restart() {
     const { api, name } = this.target;
-    if (await ask(t("ask.restart", { name }), { text: t("ask.restartText"), doIt: t("do.restart") })) await this.#do(() => restart(api, this.target), t("did.restart", { name }));
+    if (await ask(t("ask.restart", { name: called(this.target) }), { text: t("ask.restartText"), doIt: t("do.restart") })) await this.#do(() => restart(api, this.target), t("did.restart", { name }));
   }
 
   async #scale(object) {
     const { api, name, namespace, kind } = this.target;
     const current = object.spec.replicas ?? 1;
     const field = el("input", { name: "replicas", type: "number", min: "0", max: "10000", required: true, value: current, "aria-label": t("column.replicas") });
+    const loses = object.spec.persistentVolumeClaimRetentionPolicy?.whenScaled === "Delete" ? el("p", { class: "warning" }, t("ask.scaleLoses")) : null;
     const scaler = await this.#scaler(namespace, kind.kind, name);
-    const values = await ask(t("ask.scale", { name }), { text: scaler ? t("ask.scaled", { name: scaler }) : null, fields: [field], doIt: t("do.scale") });
+    const values = await ask(t("ask.scale", { name: called(this.target) }), { text: scaler ? t("ask.scaled", { name: scaler }) : null, fields: [field, loses], doIt: t("do.scale") });
     if (values) await this.#do(() => scale(api, this.target, Number(values.replicas)), t("did.scale", { name, n: values.replicas }));
   }
 
   /** Return the autoscaler that would override a manual replica count. */
   async #scaler(namespace, kind, name) {
-    const scalers = kindOf("horizontalpodautoscalers");
-    if (!(await this.app.rights.may("list", scalers, { namespace }))) return "";
-    const autoscalers = await this.target.api.items(path(scalers, namespace));
+    const autoscalers = (await this.#list("horizontalpodautoscalers", namespace)) ?? [];
     return autoscalers.find((autoscaler) => autoscaler.spec.scaleTargetRef.kind === kind && autoscaler.spec.scaleTargetRef.name === name)?.metadata.name ?? "";
   }
 
@@ -93,42 +100,64 @@ export class Actions {
     }, t("did.run"));
   }
 
+  /** Return the objects of a kind, or null if the user may not list them. */
+  async #list(plural, namespace = "", accept = undefined) {
+    const { rights } = this.app;
+    const kind = kindOf(plural);
+    if (kind.isOptional && !(await rights.isServed(kind.group))) return [];
+    return (await rights.may("list", kind, { namespace })) ? this.target.api.items(path(kind, namespace), accept) : null;
+  }
+
+  /** Return the objects that a deletion in a namespace can affect. */
+  async #around(namespace) {
+    if (!namespace) return { pods: [], claims: [] };
+    const [pods, claims, schedules, ...owners] = await Promise.all([
+      ...["pods", "persistentvolumeclaims", "backupschedules"].map((plural) => this.#list(plural, namespace)),
+      ...[...WORKLOADS, "replicasets"].map((plural) => this.#list(plural, namespace, NAMES_ONLY)),
+    ]);
+    return { pods, claims, schedules, owners: owners.flatMap((list) => list ?? []), volumes: claims?.length ? await this.#list("persistentvolumes") : [] };
+  }
+
   async #remove(object) {
     const { api, kind, name, namespace } = this.target;
-    const isPod = kind.name === "pods";
-    const force = isPod && object.metadata.deletionTimestamp
+    const force = kind.name === "pods" && object.metadata.deletionTimestamp
       ? el("label", { class: "toggle" }, el("input", { type: "checkbox", name: "force" }), t("ask.force")) : null;
-    const values = await ask(t("ask.delete", { kind: object.kind ?? kind.kind, name }), { text: t(isPod ? "ask.deletePod" : "ask.deleteText", { namespace }), fields: [force], doIt: t("do.delete"), danger: true });
-    if (values) await this.#do(() => remove(api, this.target, { force: Boolean(values.force) }), t("did.delete", { name }));
+    const notes = deletionNotes(kind, object, await this.#around(kind.name === "namespaces" ? name : namespace));
+    const values = await ask(t("ask.delete", { kind: object.kind ?? kind.kind, name: called(this.target) }), { fields: [rendered(notes), force], doIt: t("do.delete"), danger: true });
+    if (values) await this.#do(() => remove(api, this.target, { uid: object.metadata.uid, force: Boolean(values.force) }), t("did.delete", { name }));
   }
 
   #ofNode(node, may) {
     const { api, name } = this.target;
     const isOut = Boolean(node.spec.unschedulable);
-    if (this.draining) return [el("span", { class: "hint", role: "status" }, foreign(this.left, 300)), action(t("do.stop"), () => this.draining.abort())];
+    const running = this.app.drains.get(name);
+    if (running) return [el("span", { class: "hint", role: "status" }, foreign(running.progress, 300)), action(t("do.stop"), () => running.stopping.abort())];
     return [
       may.change ? action(t(isOut ? "do.uncordon" : "do.cordon"), () => this.#do(() => cordon(api, name, !isOut), t(isOut ? "did.uncordon" : "did.cordon", { name }))) : null,
-      may.change && may.evict ? action(t("do.drain"), () => this.#drain()) : null,
+      may.change && may.evict ? action(t("do.drain"), () => this.#drain(node)) : null,
     ];
   }
 
-  async #drain() {
-    const { api, name } = this.target;
-    const alone = (await movable(api, name)).filter((pod) => !controllerOf(pod)).map((pod) => pod.metadata);
-    const lost = alone.length ? el("p", { class: "warning" }, t("ask.drainLoses", { n: alone.length }), foreign(alone.map((pod) => `${pod.namespace}/${pod.name}`).join(", "), 600)) : null;
-    if (!(await ask(t("ask.drain", { name }), { text: t("ask.drainText"), fields: [lost], doIt: t("do.drain"), danger: Boolean(lost) }))) return;
-    this.draining = new AbortController();
-    const { signal } = this.draining;
+  async #drain(node) {
+    const { app, target: { name } } = this;
+    const [pods, claims, volumes] = await Promise.all([movable(this.target.api, name), this.#list("persistentvolumeclaims"), this.#list("persistentvolumes")]);
+    const notes = drainNotes(nodeRecord(node).isReady, { pods, claims, volumes });
+    if (!(await ask(t("ask.drain", { name }), { fields: rendered(notes), doIt: t("do.drain"), danger: notes.some(({ isLoss }) => isLoss) }))) return;
+    const running = { stopping: new AbortController(), progress: "…" };
+    const { signal } = running.stopping;
     const tell = (left, waiting) => {
-      this.left = waiting || t("drain.left", { n: left });
-      this.redraw();
+      running.progress = waiting || t("drain.left", { n: left });
+      app.draw();
     };
-    tell(0, "…");
+    app.drains.set(name, running);
+    app.draw();
     await this.#do(async () => {
-      await drain(api, name, tell, signal);
-      return t(signal.aborted ? "drain.stopped" : "drain.done", { name });
+      await drain(app.api, name, tell, signal);
+      const down = notes.find(({ key }) => key === "drain.stays")?.names.length;
+      if (signal.aborted) say(t("drain.stopped", { name }));
+      else say(t(down ? "drain.doneButDown" : "drain.done", { name, n: down }), down ? "bad" : "good");
     });
-    this.draining = null;
-    this.redraw();
+    app.drains.delete(name);
+    app.draw();
   }
 }

@@ -7,14 +7,16 @@ import { Live } from "./live.js";
 import { say } from "./components.js";
 import { finishSignIn, providerHost, startSignIn } from "./oidc.js";
 import { Rights } from "./permissions.js";
+import { problemView } from "./problems.js";
 import { pageOf, PLACES } from "./router.js";
 import { THEMES, Theme } from "./theme.js";
+import { drafts } from "./yaml.js";
 import { LANGUAGES, language, speak, t } from "./i18n.js";
 
 const TOKEN = "hanse-ui-token";
 const SCOPE = "hanse-ui-namespace";
 const NAMESPACE = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
-const TICK = 15_000; // ms between redraws for time-dependent states, such as ages and slow starts
+const TICK = 15_000; // ms between redraws for time-dependent states, such as ages and an old check for problems
 const REVIEW = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
 
 const theme = new Theme("hanse-ui-theme");
@@ -27,6 +29,7 @@ class App {
     this.rights = new Rights(api);
     this.live = new Live(api, this.rights, () => this.draw());
     this.searchText = "";
+    this.drains = new Map(); // by node; a drain continues while the user looks at other pages
   }
 
   async start() {
@@ -43,6 +46,7 @@ class App {
 
   stop() {
     clearInterval(this.ticking);
+    for (const drain of this.drains.values()) drain.stopping.abort();
     this.page?.close?.();
     this.live.close();
     this.api.close();
@@ -52,7 +56,12 @@ class App {
     this.scope = scope;
     sessionStorage.setItem(SCOPE, scope);
     byId("scope").value = scope;
-    this.live.look(scope);
+  }
+
+  /** Return the namespace whose objects a page needs: the selected one, unless the page is about something outside it. */
+  scopeOf({ namespace = this.scope }) {
+    if (this.seesAll) return this.scope && namespace;
+    return namespace || this.scope;
   }
 
   async offerNamespaces() {
@@ -67,6 +76,7 @@ class App {
     const parts = location.hash.replace(/^#\/?/, "").split("/").map(decoded);
     this.page?.close?.();
     this.place = pageOf(parts);
+    this.live.look(this.scopeOf(this.place));
     const root = el("div", { class: "content" });
     fill(byId("page"), root);
     byId("page").scrollTop = 0;
@@ -95,7 +105,8 @@ class App {
     if (live.textContent !== t(`live.${state}`)) live.textContent = t(`live.${state}`);
     live.dataset.tone = { waiting: "warn", loading: "quiet", live: "good" }[state];
     const { staleSince } = this.live.connection;
-    const said = staleSince ? t("live.stale", { time: new Date(staleSince).toLocaleTimeString(language) }) : "";
+    const unknown = this.place !== PLACES[0] && this.live.problems.unknown; // the overview has it below its heading
+    const said = staleSince ? t("live.stale", { time: new Date(staleSince).toLocaleTimeString(language) }) : unknown ? problemView.say(unknown) : "";
     if (byId("stale").textContent !== said) byId("stale").textContent = said;
   }
 
@@ -187,7 +198,13 @@ async function signInWithProvider() {
 function listen() {
   byId("sign-in-provider").onclick = signInWithProvider;
   byId("sign-in-form").onsubmit = submitted;
-  byId("sign-out").onclick = () => signOut();
+  byId("sign-out").onclick = () => {
+    drafts.clear();
+    signOut();
+  };
+  addEventListener("beforeunload", (event) => {
+    if (drafts.size || app?.drains.size) event.preventDefault(); // the browser asks the user
+  });
   byId("theme").onchange = (event) => theme.choose(event.target.value);
   byId("language").onchange = (event) => {
     speak(event.target.value);

@@ -4,17 +4,18 @@ import { el, foreign } from "./dom.js";
 import { byKind, kindOf, link } from "./kinds.js";
 import { conditions, facts, mark, section } from "./components.js";
 import { bytes, cores, quantity } from "./quantities.js";
+import { stateOf } from "./states.js";
 import { number, stamp, t } from "./i18n.js";
 
 const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
 
 /** Return the autoscaler section of a workload's page, or null if it has no autoscaler. */
 export function autoscalerOf(app, { kind, namespace, name }) {
-  const autoscaler = [...app.live.store("horizontalpodautoscalers").all.values()]
+  const autoscaler = app.live.all("horizontalpodautoscalers")
     .find((record) => record.namespace === namespace && record.object.spec.scaleTargetRef.kind === kind.kind && record.object.spec.scaleTargetRef.name === name);
   if (!autoscaler) return null;
   const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, autoscaler.name) }, foreign(autoscaler.name, 253));
-  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(autoscaler.state)]], ...decision(autoscaler.object)]));
+  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(stateOf(app.live, autoscaler))]], ...decision(autoscaler.object)]));
 }
 
 /** Return the details for the autoscaler's own page. */

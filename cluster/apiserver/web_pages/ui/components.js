@@ -1,20 +1,11 @@
 // UI components shared by several pages.
 
 import { el, foreign } from "./dom.js";
-import { percent, phrase, stamp, t } from "./i18n.js";
+import { percent, stamp, t } from "./i18n.js";
 
 /** Render a state as a dot and a label, so that colour is never the only indicator. */
-export function mark(state) {
-  return el("span", { class: "state", "data-tone": state.tone }, t(`state.${state.word}`, state.given));
-}
-
-/** Render a cause: the UI's explanation, followed by the API's message. */
-export function why(cause, { short = false } = {}) {
-  if (!cause) return null;
-  return [
-    el("span", { class: "why" }, phrase(cause.key, cause.given)),
-    cause.said && !short ? el("span", { class: "said" }, foreign(cause.said, 600)) : null,
-  ];
+export function mark({ tone, word, given, text, problem }) {
+  return el("span", { class: "state", "data-tone": tone, title: problem?.message }, text ? foreign(text, 100) : t(`state.${word}`, given));
 }
 
 /** Render usage as a progress bar. */

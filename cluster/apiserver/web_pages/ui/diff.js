@@ -1,4 +1,4 @@
-// A line-by-line diff of two texts. Pure.
+// A line-by-line diff of two texts, and a merge of two edits. Pure.
 
 const MOST = 4_000_000; // maximum table cells; longer texts are shown as a single change
 
@@ -39,6 +39,31 @@ function middle(old, fresh) {
     }
   }
   return result;
+}
+
+/** Return the changes as `[{from, to, lines}]`: the lines that replace this range of `before`. */
+function changes(before, after) {
+  const found = [];
+  let [at, open] = [0, null];
+  for (const { sign, text } of difference(before, after)) {
+    if (sign === " ") open = null;
+    else if (!open) found.push(open = { from: at, to: at, lines: [] });
+    if (sign === "+") open.lines.push(text);
+    else at += 1;
+    if (open) open.to = at;
+  }
+  return found;
+}
+
+/** Return `{text, hasConflicts}` with both edits of `base`. Where they change the same lines differently, `mine` is kept. */
+export function merged(base, mine, theirs) {
+  const own = changes(base, mine);
+  const overlap = (a, b) => a.from === b.from || (a.from < b.to && b.from < a.to);
+  const others = changes(base, theirs).filter((change) => !own.some((other) => JSON.stringify(other) === JSON.stringify(change)));
+  const compatible = others.filter((change) => !own.some((other) => overlap(change, other)));
+  const lines = base.split("\n");
+  for (const change of [...own, ...compatible].sort((a, b) => b.from - a.from)) lines.splice(change.from, change.to - change.from, ...change.lines);
+  return { text: lines.join("\n"), hasConflicts: compatible.length < others.length };
 }
 
 /** Return only the changed lines and their context. Null marks omitted lines. */

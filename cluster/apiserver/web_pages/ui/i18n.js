@@ -1,11 +1,10 @@
 // Translation and locale formatting. Kinds and field names are not translated.
 
 import { now } from "./clock.js";
-import { foreign } from "./dom.js";
 import en from "./messages.en.js";
 import zh from "./messages.zh.js";
 import problemWords from "./problem_words.js";
-import { filled, formOf } from "./templates.js";
+import { filled } from "./templates.js";
 
 const KEY = "hanse-ui-language";
 const ALL = { en: { ...en, ...problemWords }, zh };
@@ -29,18 +28,6 @@ export function speak(chosen) {
 /** Return a message with its `{names}` filled in. */
 export function t(key, given = {}) {
   return filled(message(key), given);
-}
-
-/** Like `t`, but return child nodes, with the parameters isolated from the surrounding text. */
-export function phrase(key, given = {}) {
-  return formOf(message(key), given)
-    .split(/(\{\w+\})/)
-    .map((part) => {
-      const name = /^\{(\w+)\}$/.exec(part)?.[1];
-      if (!name) return part;
-      const value = given[name] ?? "";
-      return value instanceof Node || Array.isArray(value) ? value : foreign(value, 600);
-    });
 }
 
 function message(key) {

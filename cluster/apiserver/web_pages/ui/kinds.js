@@ -31,9 +31,12 @@ const KINDS = [
   ["clusterroles", "rbac.authorization.k8s.io", "v1", "ClusterRole", "cluster"],
   ["clusterrolebindings", "rbac.authorization.k8s.io", "v1", "ClusterRoleBinding", "cluster"],
   ["customresourcedefinitions", "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "cluster"],
-].map(([plural, group, version, kind, scope]) => ({ name: plural, plural, group, version, kind, namespaced: scope !== "cluster" }));
+  ["backupschedules", "backup.hanse.io", "v1alpha1", "BackupSchedule"],
+].map(([plural, group, version, kind, scope]) => ({ name: plural, plural, group, version, kind, namespaced: scope !== "cluster", isOptional: group.endsWith(".hanse.io") }));
 
 export const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
+/** The kinds that have logs. */
+export const RUNS = new Set(["pods", "deployments", "statefulsets", "daemonsets", "replicasets", "jobs"]);
 
 const BY_PLURAL = new Map(KINDS.map((entry) => [entry.plural, entry]));
 const BY_KIND = new Map(KINDS.map((entry) => [entry.kind, entry]));

@@ -3,6 +3,7 @@
 import { Connection } from "./connection.js";
 import { gathered } from "./dom.js";
 import { kindOf } from "./kinds.js";
+import { ProblemList } from "./problem_list.js";
 import { WITH_STATE, eventRecord, plainRecord } from "./records.js";
 import { Store } from "./store.js";
 
@@ -18,7 +19,7 @@ export class Live {
     this.api = api;
     this.rights = rights;
     this.changed = gathered(changed, 120);
-    this.scope = "";
+    this.scope = null;
     this.#api = api.again();
     this.usage = null;
     this.connection = new Connection(api, () => this.state === "waiting", this.changed);
@@ -26,12 +27,14 @@ export class Live {
 
   /** Set the scope to one namespace, or to all. */
   look(scope) {
+    if (scope === this.scope) return;
     this.#api.close();
     this.#api = this.api.again();
     this.#stores.clear();
     this.scope = scope;
     this.usage = null;
     this.#metering = false;
+    this.problems = new ProblemList(this.#api, this.rights, this.connection, scope, this.changed);
   }
 
   close() {
@@ -52,10 +55,15 @@ export class Live {
     return store;
   }
 
+  /** Return the records of a kind. */
+  all(name) {
+    return [...this.store(name).all.values()];
+  }
+
   /** The worst state of all watches, for the connection indicator. */
   get state() {
     if (this.connection.isSilent) return "waiting";
-    const states = new Set([...this.#stores.values()].map((store) => store.state));
+    const states = new Set([...this.#stores.values(), ...(this.problems?.stores ?? [])].map((store) => store.state));
     return ["waiting", "loading"].find((state) => states.has(state)) ?? "live";
   }
 

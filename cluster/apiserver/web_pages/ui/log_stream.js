@@ -18,6 +18,7 @@ export function lineOf(raw) {
 
 export class LogStream {
   #last = "";
+  #repeated = ""; // after a reconnect, the server repeats the last second of output, until this time
   #rest = "";
   #decoder = new TextDecoder();
   #socket = null;
@@ -40,14 +41,16 @@ export class LogStream {
   #open(tail) {
     const from = this.#last ? { sinceTime: this.#last } : { tailLines: String(tail) };
     let opened = false;
+    [this.#repeated, this.#rest, this.#decoder] = [this.#last, "", new TextDecoder()];
     this.#socket = this.api.socket(logPath(this.source, { follow: "true", ...from }), PROTOCOL);
     this.#socket.onopen = () => {
       opened = true;
       this.tell.trouble(this.source, "");
     };
-    this.#socket.onmessage = ({ data }) => this.#take(Uint8Array.from(atob(data), (character) => character.charCodeAt(0)));
-    this.#socket.onclose = () => {
+    this.#socket.onmessage = ({ data }) => this.#take(this.#decoder.decode(Uint8Array.from(atob(data), (character) => character.charCodeAt(0)), { stream: true }));
+    this.#socket.onclose = ({ wasClean }) => {
       if (this.#closed) return;
+      if (wasClean && this.#rest) this.#take("\n"); // a container's last line may lack its newline
       if (!opened) this.#ask();
       this.timer = setTimeout(() => this.#open(tail), RETRY_DELAY);
     };
@@ -63,13 +66,12 @@ export class LogStream {
     }
   }
 
-  #take(bytes) {
-    const lines = (this.#rest + this.#decoder.decode(bytes, { stream: true })).split("\n");
+  #take(text) {
+    const lines = (this.#rest + text).split("\n");
     this.#rest = lines.pop();
-    // After a reconnect, the server repeats the last second of output.
-    const fresh = lines.map(lineOf).filter((line) => line.time > this.#last || !line.time);
+    const fresh = lines.map(lineOf).filter((line) => line.time > this.#repeated || !line.time);
     if (!fresh.length) return;
-    this.#last = fresh.at(-1).time || this.#last;
+    this.#last = fresh.reduce((last, { time }) => (time > last ? time : last), this.#last);
     this.tell.lines(this.source, fresh);
   }
 }

@@ -17,12 +17,14 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   const options = { container: "", pod: "", previous: false, text: "", wrap: true, times: false };
   const streams = new Map();
   const troubles = new Map();
+  const podsByName = new Map();
   let pods = [];
   let lines = [];
   let fresh = [];
   let mayRead = null;
   let asked = false;
   let following = null;
+  let previousSaid = "";
 
   const bar = el("div", { class: "log-bar" });
   const said = el("p", { class: "log-said", role: "status" });
@@ -70,6 +72,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     troubles.clear();
     lines = [];
     fresh = [];
+    previousSaid = "";
     fill(view);
     if (options.previous) readPrevious();
     else arrange();
@@ -77,19 +80,27 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   }
 
   async function readPrevious() {
-    const texts = await Promise.all(sources().slice(0, STREAMS).map(async (source) => {
+    const errors = [];
+    const texts = await Promise.all(sources().filter(hasRestarted).slice(0, STREAMS).map(async (source) => {
       try {
         const text = await api.text(logPath(source, { previous: "true", tailLines: String(TAIL) }));
         return text.split("\n").filter(Boolean).map((raw) => ({ ...lineOf(raw), source }));
       } catch (error) {
         if (error.code === undefined) throw error;
+        errors.push([source, error.message]);
         return [];
       }
     }));
     if (!options.previous) return;
+    for (const [source, text] of errors) tell.trouble(source, text);
     fresh = texts.flat();
+    previousSaid = fresh.length ? "" : t(texts.length ? "logs.previousSilent" : "logs.noPrevious");
     flush();
-    if (!fresh.length && !lines.length) said.textContent = t("logs.noPrevious");
+  }
+
+  function hasRestarted({ pod, container }) {
+    const { containerStatuses = [], initContainerStatuses = [] } = podsByName.get(pod)?.status ?? {};
+    return [...containerStatuses, ...initContainerStatuses].some((status) => status.name === container && status.lastState?.terminated);
   }
 
   const flush = gathered(() => {
@@ -160,7 +171,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     else if (troubles.size) fill(said, [...troubles.values()].slice(0, 3).map(({ source, text }) => el("span", {}, foreign(`${source.pod}/${source.container}: ${text}`, 400))));
     else if (mayRead && !pods.length && asked) said.textContent = t("logs.noPods");
     else if (sources().length > STREAMS) said.textContent = t("logs.tooMany", { n: number(STREAMS), all: number(sources().length) });
-    else if (mayRead && !lines.length) said.textContent = options.previous ? said.textContent : t("logs.silent");
+    else if (mayRead && !lines.length) said.textContent = options.previous ? previousSaid : t("logs.silent");
     else said.textContent = "";
   }
 
@@ -188,12 +199,12 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 
   function follow(selector) {
     following = selector;
-    const podsByName = new Map();
     const changed = () => {
       pods = [...podsByName.values()].filter((pod) => !pod.metadata.deletionTimestamp || streams.size);
       asked = true;
       drawBar();
       arrange();
+      if (options.previous && !lines.length) readPrevious();
     };
     api.follow(path(kindOf("pods"), namespace), {
       begin: () => podsByName.clear(),

@@ -7,10 +7,13 @@ import { conditions, facts, gauge, meter, section } from "./components.js";
 import { podList } from "./pod_list.js";
 import { bytes, cores } from "./quantities.js";
 import { nodeRecord } from "./records.js";
+import { stateOf } from "./states.js";
 import { Table, ageColumn, nameColumn, stateColumn } from "./table.js";
 import { number, t } from "./i18n.js";
 
 const IDLE = { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } };
+
+const seesAllPods = (live) => !live.scope && live.store("pods").whole;
 
 export function nodesPage(app, root) {
   let load = new Map();
@@ -20,17 +23,18 @@ export function nodesPage(app, root) {
   const share = (key, label, shown) => ({
     key, label, minor: true, wide: "minmax(132px, 1.5fr)", value: (node) => -taken(node, key) / (node.allocatable[key] || 1),
     cell: (node) => {
+      if (!seesAllPods(app.live) && loadOf(node)[key].used === undefined) return "";
       const words = `${shown(taken(node, key))} / ${shown(node.allocatable[key])}`;
       return el("span", { class: "share" }, words, meter(taken(node, key), node.allocatable[key], words));
     },
   });
   const table = new Table(t("nav.nodes"), [
-    nameColumn((node) => `${cores(taken(node, "cpu"))} CPU · ${bytes(taken(node, "memory"))} · ${t("count.pods", { n: loadOf(node).pods })}`),
-    stateColumn((node) => node.state),
+    nameColumn((node) => (seesAllPods(app.live) ? `${cores(taken(node, "cpu"))} CPU · ${bytes(taken(node, "memory"))} · ${t("count.pods", { n: loadOf(node).pods })}` : "")),
+    stateColumn((node) => stateOf(app.live, node)),
     { key: "roles", label: t("column.roles"), minor: true, spare: true, wide: "minmax(0, 1.4fr)", value: (node) => node.roles.join(), cell: (node) => foreign(node.roles.join(", "), 200) },
     share("cpu", "CPU", cores),
     share("memory", t("memory"), bytes),
-    { key: "pods", label: t("pods"), minor: true, spare: true, wide: "64px", end: true, value: (node) => loadOf(node).pods, cell: (node) => number(loadOf(node).pods) },
+    { key: "pods", label: t("pods"), minor: true, spare: true, wide: "64px", end: true, value: (node) => loadOf(node).pods, cell: (node) => (seesAllPods(app.live) ? number(loadOf(node).pods) : "") },
     { key: "version", label: t("column.version"), minor: true, spare: true, wide: "minmax(0, 1fr)", value: (node) => node.version, cell: (node) => foreign(node.version, 60) },
     { ...ageColumn(), spare: true },
   ], (node) => link(kindOf("nodes"), "-", node.name), { by: "status" });
@@ -57,11 +61,11 @@ export function capacity(load, all) {
 
 export function nodeFacts(app, node, charts) {
   const { metadata: { name }, status = {}, spec = {} } = node;
-  const pods = [...app.live.store("pods").all.values()].filter((pod) => pod.node === name);
+  const pods = app.live.all("pods").filter((pod) => pod.node === name);
   return [
-    capacity(loads(pods, app.live.measured()).get(name) ?? IDLE, nodeRecord(node).allocatable),
+    seesAllPods(app.live) ? capacity(loads(pods, app.live.measured()).get(name) ?? IDLE, nodeRecord(node).allocatable) : null,
     charts,
-    section(t("pods"), podList(pods, app.live.measured(), { isOfNode: true })),
+    section(t("pods"), podList(app.live, (pod) => pod.node === name, { isOfNode: true })),
     conditions(node),
     section(t("node.machine"), facts([
       ["kubelet", status.nodeInfo?.kubeletVersion], [t("node.system"), status.nodeInfo?.osImage], [t("node.kernel"), status.nodeInfo?.kernelVersion], [t("node.runtime"), status.nodeInfo?.containerRuntimeVersion],

@@ -2,6 +2,7 @@
 
 import { path, where } from "./api.js";
 import { kindOf } from "./kinds.js";
+import { isDone } from "./records.js";
 
 const MERGE = "application/merge-patch+json";
 const STRATEGIC = "application/strategic-merge-patch+json";
@@ -43,9 +44,9 @@ export async function runNow(api, cronJob) {
   return made.metadata.name;
 }
 
-/** Delete an object. With `force`, do not wait for the node to stop the Pod. */
-export function remove(api, { kind, namespace, name }, { force = false } = {}) {
-  const options = { apiVersion: "v1", kind: "DeleteOptions", propagationPolicy: "Background", ...(force && { gracePeriodSeconds: 0 }) };
+/** Delete the object with this `uid`. With `force`, do not wait for the node to stop the Pod. */
+export function remove(api, { kind, namespace, name }, { uid, force }) {
+  const options = { apiVersion: "v1", kind: "DeleteOptions", propagationPolicy: "Background", preconditions: { uid }, ...(force && { gracePeriodSeconds: 0 }) };
   return api.request(path(kind, namespace, name), { method: "DELETE", body: options });
 }
 
@@ -80,8 +81,7 @@ export function cordon(api, name, wanted) {
 /** Return the Pods that a drain evicts, which excludes DaemonSet and static Pods. */
 export async function movable(api, node) {
   return (await api.items(`${path(kindOf("pods"))}?${where("spec.nodeName", node)}`)).filter((pod) => pod.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
-    && !(pod.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet")
-    && !["Succeeded", "Failed"].includes(pod.status?.phase));
+    && !(pod.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet") && !isDone(pod));
 }
 
 /**

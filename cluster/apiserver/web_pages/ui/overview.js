@@ -1,47 +1,44 @@
 // The overview page: problems, capacity and recent warnings.
 
+import { now } from "./clock.js";
 import { el, foreign, update } from "./dom.js";
 import { History } from "./history.js";
 import { WORKLOADS, byKind, kindOf, link } from "./kinds.js";
-import { statesNow } from "./network.js";
 import { capacity } from "./nodes.js";
-import { section, why } from "./components.js";
+import { section } from "./components.js";
 import { fullestQuotas } from "./quotas.js";
-import { otherProblems, troubles } from "./problems.js";
-import { age, number, stamp, t } from "./i18n.js";
+import { problemView } from "./problems.js";
+import { number, stamp, t } from "./i18n.js";
 
 const SHOWN = 8;
 const WARNINGS = 5;
 const CHANGES = 6;
 const DAY = 86_400_000;
-const CHECKED_KINDS = ["pods", "nodes", ...WORKLOADS, "ingresses", "persistentvolumeclaims", "horizontalpodautoscalers"];
+const COUNTED = ["pods", "nodes", ...WORKLOADS];
 
 export function overviewPage(app, root) {
   let all = false;
   const history = new History(app, { namespace: app.scope }, () => draw());
-  const of = (name) => [...app.live.store(name).all.values()];
 
   function draw() {
     const pods = app.live.store("pods");
     const nodes = app.live.store("nodes");
-    const workloads = WORKLOADS.flatMap(of);
-    if (pods.state === "forbidden") {
+    const workloads = WORKLOADS.flatMap((plural) => app.live.all(plural));
+    const { problems } = app.live;
+    if (pods.state === "forbidden" && problems.inNamespaces.state === "forbidden") {
       update(root, el("h1", { class: "sentence" }, t("overview.choose")), el("p", { class: "lead" }, t(app.scope ? "overview.closed" : "overview.name", { namespace: app.scope })));
       return;
     }
-    const isKnown = CHECKED_KINDS.map((plural) => app.live.store(plural)).every((store) => store.whole || store.state === "forbidden");
-    const usage = app.live.measured();
-    const ingresses = of("ingresses");
-    const others = otherProblems({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });
-    const problems = troubles({ pods: of("pods"), workloads, nodes: of("nodes"), others });
-    const shown = all ? problems : problems.slice(0, SHOWN);
-    const sentence = problems.length ? t("overview.needs", { n: problems.length }) : isKnown ? t("overview.well") : t("overview.looking");
+    const isCounted = COUNTED.map((plural) => app.live.store(plural)).every((store) => store.whole || store.state === "forbidden");
+    const { groups, verdict } = problems;
+    const shown = all ? groups : groups.slice(0, SHOWN);
     update(root,
-      el("h1", { class: "sentence" }, sentence),
-      el("p", { class: "lead" }, isKnown ? summary(pods, nodes, workloads) : t("list.loading")),
-      problems.length ? el("ol", { class: "troubles" }, shown.map(trouble)) : null,
-      problems.length > shown.length ? el("button", { type: "button", onclick: () => { all = true; draw(); } }, t("overview.more", { n: problems.length - shown.length })) : null,
-      el("div", { class: "below" }, isKnown ? capacitySection(pods, nodes, usage) : null, history.show(), fullestQuotas(of("resourcequotas")),
+      el("h1", { class: "sentence", "data-known": String(problems.isKnown), "data-loaded": String(problems.isLoaded) }, problemView.say(verdict)),
+      el("p", { class: "lead" }, isCounted ? summary(pods, nodes, workloads) : t("list.loading")),
+      problemView.doubts(problems.doubts),
+      problemView.groups(shown),
+      groups.length > shown.length ? el("button", { type: "button", class: "show-more", onclick: () => { all = true; draw(); } }, t("overview.more", { n: groups.length - shown.length })) : null,
+      el("div", { class: "below", "data-key": "below" }, isCounted && pods.whole ? capacitySection(pods, nodes, app.live.measured(), app.scope) : null, history.show(), fullestQuotas(app.live.all("resourcequotas")),
         el("div", { class: "two" }, warnings(app.live.store("events")), changes(workloads))));
   }
 
@@ -54,17 +51,7 @@ export function overviewPage(app, root) {
   return { title: t("nav.overview"), draw, close: () => history.close() };
 }
 
-function trouble(problem) {
-  return el("li", { "data-key": problem.key, "data-tone": problem.tone },
-    el("a", { class: "trouble", href: problem.href },
-      el("span", { class: "what" }, foreign(problem.name, 253), el("span", { class: "kind" }, [
-        problem.kind, problem.namespace, problem.all > 1 && t("overview.ofPods", { bad: problem.bad, n: problem.all }), isRecent(problem.changed) && t("overview.changed", { age: age(problem.changed.time) }),
-      ].filter(Boolean).join(" · "))),
-      why(problem.cause)),
-    el("span", { class: "aside" }, stamp(problem.since), problem.log ? el("a", { href: problem.log }, t("overview.log")) : null));
-}
-
-const isRecent = (change) => change && Date.now() - Date.parse(change.time) < DAY;
+const isRecent = (change) => change && now() - Date.parse(change.time) < DAY;
 
 /** Render recent changes to workloads, the most common cause of problems. */
 function changes(workloads) {
@@ -74,11 +61,11 @@ function changes(workloads) {
       el("span", { class: "message" }, workload.namespace, " · ", t(workload.changed.time === workload.created ? "overview.made" : "overview.by", { manager: workload.changed.by }))))))) : null;
 }
 
-function capacitySection(pods, nodes, usage) {
+function capacitySection(pods, nodes, usage, scope) {
   const ready = [...nodes.all.values()].filter((node) => node.isReady);
   const running = [...pods.all.values()].filter((pod) => pod.node && !pod.isDone);
   const sum = (list, value) => list.reduce((total, item) => total + value(item), 0);
-  const measured = [usage?.nodes, usage?.pods].find((samples) => samples?.size);
+  const measured = [scope ? null : usage?.nodes, usage?.pods].find((samples) => samples?.size);
   const load = (resource) => ({ asked: sum(running, (pod) => pod.requests[resource]), used: measured && sum([...measured.values()], (sample) => sample[resource]) });
   const all = Object.fromEntries(["cpu", "memory", "pods"].map((resource) => [resource, sum(ready, (node) => node.allocatable[resource])]));
   return capacity({ pods: running.length, cpu: load("cpu"), memory: load("memory") }, all);

@@ -1,8 +1,13 @@
-// Reduce objects to the fields that lists need, because thousands are cached. Pure.
+// Reduce objects to the fields that lists need, because thousands are cached. A record's `state` is what the object says about itself;
+// states.js adds its problems. Pure.
 
-import { podState } from "./causes.js";
 import { WORKLOADS } from "./kinds.js";
 import { quantity } from "./quantities.js";
+
+const good = (word) => ({ word, tone: "good" });
+const quiet = (word) => ({ word, tone: "quiet" });
+const conditionOf = ({ status }, type) => status?.conditions?.find((condition) => condition.type === type);
+const isTrue = (object, type) => conditionOf(object, type)?.status === "True";
 
 function common(kind, object) {
   const { name, namespace = "", uid, creationTimestamp, labels = {} } = object.metadata;
@@ -12,7 +17,7 @@ function common(kind, object) {
 
 export const controllerOf = ({ metadata }) => (metadata.ownerReferences ?? []).find((reference) => reference.controller);
 
-/** Return a Pod's workload. A Deployment is derived from the ReplicaSet's name, and a CronJob from the Job's name. */
+/** Return a Pod's workload. A Deployment is derived from the ReplicaSet's name. */
 export function ownerOf(pod) {
   const owner = controllerOf(pod);
   if (!owner) return null;
@@ -26,12 +31,22 @@ function resources(containers, of) {
   return { cpu: sum("cpu"), memory: sum("memory") };
 }
 
+export const isDone = (pod) => ["Succeeded", "Failed"].includes(pod.status?.phase);
+
+export const claimsOf = (pod) => (pod.spec?.volumes ?? []).map((volume) => volume.persistentVolumeClaim?.claimName).filter(Boolean);
+
+function podState(pod) {
+  if (pod.metadata.deletionTimestamp) return quiet("deleting");
+  if (isDone(pod)) return quiet(pod.status.phase === "Failed" ? "failed" : "finished");
+  if (isTrue(pod, "Ready")) return good("running");
+  return quiet(pod.status?.phase === "Running" ? "notReady" : pod.spec?.nodeName ? "starting" : "unplaced");
+}
+
 export function podRecord(pod) {
   const record = common("pods", pod);
   const containers = pod.spec?.containers ?? [];
   const statuses = pod.status?.containerStatuses ?? [];
   const images = containers.map((container) => container.image ?? "");
-  const state = podState(pod);
   return {
     ...record,
     searched: `${record.searched} ${images.join(" ")} ${pod.spec?.nodeName ?? ""}`.toLowerCase(),
@@ -44,11 +59,11 @@ export function podRecord(pod) {
     restarts: statuses.reduce((sum, container) => sum + (container.restartCount ?? 0), 0),
     requests: resources(containers, "requests"),
     limits: resources(containers, "limits"),
-    isDone: pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed",
-    claims: (pod.spec?.volumes ?? []).map((volume) => volume.persistentVolumeClaim?.claimName).filter(Boolean),
-    // Keep the object: a starting Pod becomes a slow start over time, so its state must be recomputed.
-    object: state.tone === "good" ? null : pod,
-    state,
+    isDone: isDone(pod),
+    // The node controller has overruled what the kubelet last reported.
+    isCutOff: isTrue(pod, "ContainersReady") && !isTrue(pod, "Ready"),
+    claims: claimsOf(pod),
+    state: podState(pod),
   };
 }
 
@@ -68,31 +83,17 @@ const COUNTS = {
   cronjobs: (_spec, status) => [(status.active ?? []).length, (status.active ?? []).length, 0],
 };
 
-/** Return a workload's state as `{word, tone, cause}`. */
 function workloadState(kind, object, wanted, ready, updated) {
-  const { spec = {}, status = {} } = object;
-  const condition = (type, value) => (status.conditions ?? []).find((candidate) => candidate.type === type && candidate.status === value);
-  const error = condition("ReplicaFailure", "True") ?? condition("Progressing", "False");
-  if (object.metadata.deletionTimestamp) return { word: "deleting", tone: "quiet", cause: null };
-  if (kind === "cronjobs") return { word: spec.suspend ? "suspended" : "scheduled", tone: spec.suspend ? "quiet" : "good", cause: null };
-  if (kind === "jobs") {
-    const failed = condition("Failed", "True");
-    if (failed) return { word: "failed", tone: "bad", cause: { key: "cause.job", given: {}, said: failed.message ?? "" }, since: failed.lastTransitionTime };
-    if (condition("Complete", "True")) return { word: "finished", tone: "quiet", cause: null };
-    return { word: spec.suspend ? "suspended" : "running", tone: spec.suspend ? "quiet" : "good", cause: null };
-  }
-  if (error && error.reason !== "DeploymentPaused") {
-    const key = error.type === "ReplicaFailure" ? "cause.noPods" : "cause.stuck";
-    return { word: "notReady", tone: "bad", cause: { key, given: {}, said: error.message ?? "" }, since: error.lastTransitionTime };
-  }
-  if (wanted === 0) return { word: "scaledToZero", tone: "quiet", cause: null };
-  const isRolling = (status.observedGeneration ?? 0) < (object.metadata.generation ?? 0) || updated < wanted;
-  if (ready < wanted) {
-    const down = condition("Available", "False");
-    const cause = down ? { key: "cause.few", given: { ready, n: wanted }, said: "" } : null;
-    return { word: isRolling ? "updating" : "notReady", tone: "warn", cause, since: down?.lastTransitionTime };
-  }
-  return isRolling ? { word: "updating", tone: "warn", cause: null } : { word: "running", tone: "good", cause: null };
+  const { metadata, spec = {}, status = {} } = object;
+  if (metadata.deletionTimestamp) return quiet("deleting");
+  if (isTrue(object, "Failed")) return quiet("failed");
+  if (isTrue(object, "Complete")) return quiet("finished");
+  if (spec.suspend) return quiet("suspended");
+  if (kind === "cronjobs") return good("scheduled");
+  if (kind === "jobs") return status.ready ? good("running") : quiet("starting");
+  if (wanted === 0) return quiet("scaledToZero");
+  if ((status.observedGeneration ?? 0) < (metadata.generation ?? 0) || updated < wanted) return quiet("updating");
+  return ready < wanted ? quiet("notReady") : good("running");
 }
 
 export function workloadRecord(kind) {
@@ -114,15 +115,9 @@ export function workloadRecord(kind) {
   };
 }
 
-const PRESSURES = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
-
 export function nodeRecord(node) {
   const { status = {}, spec = {} } = node;
-  const conditions = status.conditions ?? [];
-  const ready = conditions.find((condition) => condition.type === "Ready");
-  const pressure = conditions.find((condition) => PRESSURES.includes(condition.type) && condition.status === "True");
-  const isReady = ready?.status === "True";
-  const bad = isReady ? pressure : ready ?? { message: "", lastTransitionTime: node.metadata.creationTimestamp };
+  const isReady = isTrue(node, "Ready");
   const roles = Object.keys(node.metadata.labels ?? {}).map((label) => /^node-role\.kubernetes\.io\/(.+)$/.exec(label)?.[1]).filter(Boolean);
   return {
     ...common("nodes", node),
@@ -132,12 +127,7 @@ export function nodeRecord(node) {
     version: status.nodeInfo?.kubeletVersion ?? "",
     address: (status.addresses ?? []).find((address) => address.type === "InternalIP")?.address ?? "",
     allocatable: { cpu: quantity(status.allocatable?.cpu), memory: quantity(status.allocatable?.memory), pods: quantity(status.allocatable?.pods) },
-    state: {
-      word: isReady ? (spec.unschedulable ? "cordoned" : "ready") : "silent",
-      tone: isReady ? (pressure ? "warn" : spec.unschedulable ? "warn" : "good") : "bad",
-      cause: bad ? { key: isReady ? `cause.${pressure.type}` : "cause.nodeSilent", given: {}, said: bad.message ?? "" } : null,
-      since: (bad ?? ready)?.lastTransitionTime,
-    },
+    state: isReady && !spec.unschedulable ? good("ready") : quiet(isReady ? "cordoned" : "notReady"),
   };
 }
 
@@ -154,42 +144,53 @@ export function eventRecord(event) {
   };
 }
 
-const WITHOUT_REPLICA = ["federation.hanse.io/retained", "backup.hanse.io/standby", "backup.hanse.io/session"];
+const RETAINED = "federation.hanse.io/retained";
+const WITHOUT_REPLICA = [RETAINED, "backup.hanse.io/standby", "backup.hanse.io/session"];
 
-/** Return what a replicated claim says about its replica, or null for any other claim. */
-function survivalOf({ metadata, spec, status }) {
-  const isTemporary = WITHOUT_REPLICA.some((label) => label in (metadata.labels ?? {})) || metadata.ownerReferences?.some((owner) => owner.kind === "Pod");
-  const condition = status.conditions?.find((entry) => entry.type === "SurvivesNodeLoss");
-  if (isTemporary || !(condition || spec.storageClassName === "replicated")) return null;
-  return {
-    reason: condition?.reason ?? "", message: condition?.message ?? "", copied: condition?.lastProbeTime ?? null,
-    since: condition?.lastTransitionTime ?? metadata.creationTimestamp, missing: metadata.annotations?.["local.hanse.io/missing-writes"] ?? "",
-  };
+export const isLocal = ({ metadata }) => metadata.annotations?.["volume.kubernetes.io/storage-provisioner"] === "local.hanse.io";
+
+/** Return whether a claim has a copy, old files or scratch files, and therefore gets no replica in any class. */
+const isTemporary = ({ metadata }) => WITHOUT_REPLICA.some((label) => label in (metadata.labels ?? {})) || Boolean(metadata.ownerReferences?.some((owner) => owner.kind === "Pod"));
+
+/** Return the condition in which a replicated claim reports on its replica, or null for any other claim. */
+export function survivalOf(claim) {
+  return isTemporary(claim) ? null : conditionOf(claim, "SurvivesNodeLoss") ?? (claim.spec.storageClassName === "replicated" ? {} : null);
+}
+
+/** Return `{time, schedule}` for the last good scheduled backup of a claim's files, or null. `claim` is its metadata. */
+export function lastBackup({ namespace, name, creationTimestamp }, schedules) {
+  const backups = schedules.filter(({ metadata, status }) => metadata.namespace === namespace && status?.lastBackup?.claims?.includes(name))
+    .map(({ metadata, status }) => ({ time: status.lastBackup.earlier?.[name] ?? status.lastBackup.time, schedule: metadata.name }));
+  // An older backup has the files of another claim with this name.
+  return backups.filter(({ time }) => time >= creationTimestamp).sort((a, b) => b.time.localeCompare(a.time))[0] ?? null;
+}
+
+function claimState(claim) {
+  const phase = claim.status?.phase;
+  if (claim.metadata.deletionTimestamp) return quiet("deleting");
+  if (phase !== "Bound") return quiet(phase === "Lost" ? "lost" : "unbound");
+  if (survivalOf(claim)?.status === "True") return good("replicated");
+  return survivalOf(claim) || isLocal(claim) ? quiet("atRisk") : good("bound");
 }
 
 export function claimRecord(claim) {
-  const phase = claim.status?.phase ?? "Pending";
   return {
     ...common("persistentvolumeclaims", claim),
     volume: claim.spec?.volumeName ?? "",
     className: claim.spec?.storageClassName ?? "",
     size: quantity(claim.status?.capacity?.storage ?? claim.spec?.resources?.requests?.storage),
     modes: claim.spec?.accessModes ?? [],
-    isLocal: claim.metadata.annotations?.["volume.kubernetes.io/storage-provisioner"] === "local.hanse.io",
-    survival: phase === "Bound" ? survivalOf(claim) : null,
-    state: { word: phase === "Bound" ? "bound" : phase === "Lost" ? "lost" : "unbound", tone: phase === "Bound" ? "good" : phase === "Lost" ? "bad" : "warn", cause: phase === "Lost" ? { key: "cause.lost", given: {}, said: "" } : null, since: claim.metadata.creationTimestamp },
+    isTemporary: isTemporary(claim),
+    isRetained: RETAINED in (claim.metadata.labels ?? {}),
+    retainedBecause: claim.metadata.annotations?.[`${RETAINED}-reason`] ?? "",
+    state: claimState(claim),
   };
 }
 
 export function scalerRecord(scaler) {
-  const error = (scaler.status?.conditions ?? []).find((condition) => condition.status === "False" && ["AbleToScale", "ScalingActive"].includes(condition.type));
-  const isOff = error?.reason === "ScalingDisabled";
-  const cause = error && !isOff ? { key: "cause.notScaling", given: {}, said: error.message ?? "" } : null;
-  return {
-    ...common("horizontalpodautoscalers", scaler),
-    object: scaler,
-    state: { word: isOff ? "scaledToZero" : error ? "notScaling" : "scaling", tone: isOff ? "quiet" : error ? "warn" : "good", cause, since: error?.lastTransitionTime },
-  };
+  const error = ["AbleToScale", "ScalingActive"].map((type) => conditionOf(scaler, type)).find((condition) => condition?.status === "False");
+  const state = error ? quiet(error.reason === "ScalingDisabled" ? "scaledToZero" : "notScaling") : good("scaling");
+  return { ...common("horizontalpodautoscalers", scaler), object: scaler, state };
 }
 
 /** Return the record function for a kind of which the UI shows only the name. */

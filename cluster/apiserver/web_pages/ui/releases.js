@@ -7,6 +7,7 @@ import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { Listing, placeholder } from "./listing.js";
 import { action, facts, mark, section } from "./components.js";
 import { Polled } from "./polling.js";
+import { judged, problemsOf, stateOf } from "./states.js";
 import { Table, nameColumn, namespaceColumn, stateColumn } from "./table.js";
 import { stamp, t } from "./i18n.js";
 
@@ -15,6 +16,15 @@ const SHOWN = 10;
 
 export function releasesPage(app, root, [, namespace, name]) {
   return name ? oneRelease(app, root, namespace, name) : allReleases(app, root);
+}
+
+function workloadsOf(live, { namespace, name }) {
+  return WORKLOADS.flatMap((plural) => live.all(plural)).filter((workload) => workload.release === `${namespace}/${name}` && !workload.owner);
+}
+
+/** Return Helm's status, unless the release is deployed and a workload of it has a problem. */
+function releaseState(live, release) {
+  return release.state.word === "deployed" ? judged(live, release, workloadsOf(live, release).flatMap((workload) => problemsOf(live, workload))) : release.state;
 }
 
 /** Poll the releases, and load the contents of the revisions that `wanted` selects in the background. */
@@ -34,7 +44,7 @@ function allReleases(app, root) {
   const table = new Table("Helm", [
     nameColumn((release) => [release.chart, release.namespace].filter(Boolean).join(" · ")),
     namespaceColumn(),
-    stateColumn((release) => release.state),
+    stateColumn((release) => releaseState(app.live, release)),
     { key: "chart", label: "Chart", minor: true, wide: "minmax(0, 2fr)", value: (release) => release.chart ?? "", cell: (release) => foreign(release.chart, 200) },
     { key: "application", label: t("helm.application"), minor: true, spare: true, wide: "minmax(0, 1.2fr)", cell: (release) => foreign(release.application, 100) },
     { key: "revision", label: t("helm.revision"), minor: true, spare: true, wide: "84px", end: true, value: (release) => release.number, cell: (release) => String(release.number) },
@@ -57,7 +67,7 @@ function oneRelease(app, root, namespace, name) {
   function draw() {
     const all = polled.value?.[0] ?? [];
     const [newest] = all;
-    const head = el("header", { class: "object ruled" }, el("p", { class: "crumbs" }, "Helm", " · ", foreign(namespace, 63)), el("div", { class: "title" }, el("h1", {}, foreign(name, 253)), newest ? mark(newest.state) : null));
+    const head = el("header", { class: "object ruled" }, el("p", { class: "crumbs" }, "Helm", " · ", foreign(namespace, 63)), el("div", { class: "title" }, el("h1", {}, foreign(name, 253)), newest ? mark(releaseState(app.live, newest)) : null));
     if (!newest) {
       update(root, head, polled.state === "live" ? el("p", { class: "nothing" }, t("object.gone")) : placeholder(polled, "Secrets"));
       return;
@@ -73,9 +83,9 @@ function oneRelease(app, root, namespace, name) {
   }
 
   function workloads() {
-    const own = WORKLOADS.flatMap((plural) => [...app.live.store(plural).all.values()]).filter((workload) => workload.release === `${namespace}/${name}` && !workload.owner);
+    const own = workloadsOf(app.live, { namespace, name });
     return own.length ? section(t("nav.workloads"), el("ul", { class: "ways" }, own.map((workload) => el("li", { "data-key": workload.key },
-      el("a", { href: link(kindOf(workload.kind), workload.namespace, workload.name) }, foreign(workload.name, 253)), el("span", { class: "hint" }, kindOf(workload.kind).kind), mark(workload.state))))) : null;
+      el("a", { href: link(kindOf(workload.kind), workload.namespace, workload.name) }, foreign(workload.name, 253)), el("span", { class: "hint" }, kindOf(workload.kind).kind), mark(stateOf(app.live, workload)))))) : null;
   }
 
   function past(revision, at) {

@@ -1,5 +1,6 @@
 // A workload's revision history and rollback.
 
+import { called } from "./actions.js";
 import { revisions, rollBack } from "./operations.js";
 import { el, foreign } from "./dom.js";
 import { kindOf } from "./kinds.js";
@@ -45,7 +46,7 @@ export class Revisions {
 
   async #back(revision) {
     const { api, name } = this.target;
-    if (!(await ask(t("revisions.ask", { name, n: revision.number }), { text: revision.images.join(", "), doIt: t("revisions.back") }))) return;
+    if (!(await ask(t("revisions.ask", { name: called(this.target), n: revision.number }), { text: revision.images.join(", "), doIt: t("revisions.back") }))) return;
     try {
       await rollBack(api, this.target, revision);
       say(t("revisions.done", { name, n: revision.number }), "good");

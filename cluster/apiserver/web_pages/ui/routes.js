@@ -21,14 +21,14 @@ export function serviceStates(services, slices) {
   const known = new Map(services.map((service) => [`${service.namespace}/${service.name}`, service.object]));
   return (namespace, name) => {
     const service = known.get(`${namespace}/${name}`);
-    if (!service) return { word: "noService", tone: "bad" };
+    if (!service) return { word: "noService", tone: "quiet" };
     const { type, selector } = service.spec ?? {};
     if (type === "ExternalName") return { word: "external", tone: "quiet" };
     const [ready, all] = ["ready", "all"].map((field) => endpoints.get(`${namespace}/${name}`)?.[field].size ?? 0);
-    if (ready) return { word: "answering", tone: ready < all ? "warn" : "good", given: { ready, all } };
+    if (ready) return { word: "answering", tone: ready < all ? "quiet" : "good", given: { ready, all } };
     // For example the cluster DNS Service, which every node serves locally.
     if (!selector && service.metadata.labels?.[OTHER_PROXY]) return { word: "otherProxy", tone: "quiet" };
-    return { word: all ? "noneReady" : selector ? "noPods" : "noEndpoints", tone: "bad" };
+    return { word: all ? "noneReady" : selector ? "noPods" : "noEndpoints", tone: "quiet" };
   };
 }
 
@@ -42,16 +42,16 @@ export function pathsOf({ metadata, spec = {} }, stateOf) {
 
 export const outside = (object) => (object.status?.loadBalancer?.ingress ?? []).map((address) => address.ip ?? address.hostname).join(", ");
 
-/** Return all external routes as `{from, service, namespace, state, href}`. */
+/** Return all external routes as `{kind, namespace, name, from, service, state, href}`. */
 export function routes(ingresses, services, stateOf) {
   const ofIngress = (ingress) => pathsOf(ingress.object, stateOf).map((route, at) => ({
-    ...route, key: `${ingress.key} ${at}`, namespace: ingress.namespace, searched: `${ingress.searched} ${route.from} ${route.name}`.toLowerCase(), href: link(kindOf("ingresses"), ingress.namespace, ingress.name),
+    ...route, kind: "ingresses", name: ingress.name, key: `${ingress.key} ${at}`, namespace: ingress.namespace, searched: `${ingress.searched} ${route.from} ${route.name}`.toLowerCase(), href: link(kindOf("ingresses"), ingress.namespace, ingress.name),
   }));
   const ofService = ({ key, name, namespace, searched, object }) => {
     const { type = "ClusterIP", clusterIP = "", externalName = "", ports = [] } = object.spec ?? {};
     const numbers = [...new Set(ports.map((port) => (type === "NodePort" ? `${port.port}:${port.nodePort}` : port.port)))].join(", ");
     const address = externalName || outside(object) || (clusterIP === "None" ? "" : clusterIP);
-    return { key, from: `${name}.${namespace}`, service: [type, address, numbers].filter(Boolean).join(" · "), namespace, state: stateOf(namespace, name), searched, href: link(kindOf("services"), namespace, name) };
+    return { key, kind: "services", name, from: `${name}.${namespace}`, service: [type, address, numbers].filter(Boolean).join(" · "), namespace, state: stateOf(namespace, name), searched, href: link(kindOf("services"), namespace, name) };
   };
   return [...ingresses.flatMap(ofIngress), ...services.map(ofService)];
 }

@@ -14,10 +14,12 @@ import { action, conditions, facts, mark, section } from "./components.js";
 import { podList } from "./pod_list.js";
 import { Polled } from "./polling.js";
 import { printed } from "./printer_columns.js";
+import { problemSection } from "./problems.js";
 import { bytes, cores, quantity } from "./quantities.js";
 import { quotaFacts } from "./quotas.js";
 import { ownerOf, podRecord, workloadRecord } from "./records.js";
 import { REVISED, Revisions } from "./revisions.js";
+import { stateOf } from "./states.js";
 import { claimFacts } from "./storage.js";
 import { number, stamp, t } from "./i18n.js";
 
@@ -28,12 +30,12 @@ const FACTS = {
 };
 
 export function summaryTab(app, root, target) {
-  let shown = null;
-  const own = ownParts(app, target, () => draw(shown));
+  let shown = [null, []];
+  const own = ownParts(app, target, () => draw(...shown));
 
-  function draw(object) {
-    shown = object;
-    update(root, object && el("div", { class: "summary" }, own.show(object), about(object)));
+  function draw(object, problems) {
+    shown = [object, problems];
+    update(root, object && el("div", { class: "summary" }, problemSection(app.live.problems, problems), own.show(object), about(object, target.kind.name === "secrets")));
   }
 
   return { draw, close: own.close };
@@ -76,15 +78,15 @@ function anyKind(app, { kind, namespace, name }, redraw) {
 /** Return a workload's Pods from the cache. */
 function podsOf(app, { metadata: { namespace, name } }, { kind }) {
   const isOwn = (pod) => (kind === "ReplicaSet" ? pod.controller === name : pod.owner?.kind === kind && pod.owner.name === name);
-  return section(t("pods"), podList([...app.live.store("pods").all.values()].filter((pod) => pod.namespace === namespace && isOwn(pod)), app.live.measured()));
+  return section(t("pods"), podList(app.live, (pod) => pod.namespace === namespace && isOwn(pod)));
 }
 
 const images = (record) => [t("field.image"), record.images.map((image) => el("div", {}, foreign(image, 600)))];
 
 function cronJobFacts(app, cronJob) {
   const { metadata, spec, status = {} } = cronJob;
-  const jobs = [...app.live.store("jobs").all.values()].filter((job) => job.owner?.uid === metadata.uid).sort((a, b) => (a.created < b.created ? 1 : -1));
-  const row = (job) => el("li", { "data-key": job.key }, el("a", { href: link(kindOf("jobs"), job.namespace, job.name) }, foreign(job.name, 253)), el("span", { class: "hint" }, stamp(job.created)), mark(job.state));
+  const jobs = app.live.all("jobs").filter((job) => job.owner?.uid === metadata.uid).sort((a, b) => (a.created < b.created ? 1 : -1));
+  const row = (job) => el("li", { "data-key": job.key }, el("a", { href: link(kindOf("jobs"), job.namespace, job.name) }, foreign(job.name, 253)), el("span", { class: "hint" }, stamp(job.created)), mark(stateOf(app.live, job)));
   return [
     section(t("summary.about"), facts([
       images(workloadRecord("cronjobs")(cronJob)),
@@ -112,9 +114,10 @@ function podFacts(app, pod) {
   const ownerKind = owner && byKind(owner.kind);
   const used = app.live.measured()?.pods.get(`${record.namespace}/${record.name}`);
   const status = pod.status ?? {};
+  const { tone } = stateOf(app.live, record);
   const node = record.node && el("a", { href: link(kindOf("nodes"), "-", record.node) }, foreign(record.node, 253));
   return [
-    section(t("summary.containers"), el("ul", { class: "containers" }, [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((containerSpec) => container(pod, containerSpec, status, used)))),
+    section(t("summary.containers"), el("ul", { class: "containers" }, [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((containerSpec) => container(pod, containerSpec, status, used, tone)))),
     section(t("summary.about"), facts([
       [t("summary.partOf"), owner && (ownerKind ? el("a", { href: link(ownerKind, record.namespace, owner.name) }, `${owner.kind} `, foreign(owner.name, 253)) : `${owner.kind} ${owner.name}`)],
       [t("field.node"), node],
@@ -130,10 +133,11 @@ function forward({ metadata }, port) {
   return action(t("summary.forward"), () => copy(`kubectl port-forward -n ${metadata.namespace} pod/${metadata.name} ${port}`), { small: true });
 }
 
-function container(pod, spec, status, used) {
+function container(pod, spec, status, used, podTone) {
   const reported = [...(status.containerStatuses ?? []), ...(status.initContainerStatuses ?? [])].find((containerStatus) => containerStatus.name === spec.name) ?? {};
   const [word, detail] = Object.entries(reported.state ?? {})[0] ?? ["waiting", {}];
-  const tone = word === "running" ? (reported.ready ? "good" : "warn") : word === "terminated" && detail.exitCode === 0 ? "quiet" : "bad";
+  const isWell = reported.ready || detail.exitCode === 0;
+  const tone = (word === "running" && podTone === "good") || !isWell ? podTone : "quiet";
   const amounts = used?.containers.find((sample) => sample.name === spec.name);
   const row = (name, resource, shown) => {
     const limit = spec.resources?.limits?.[resource];
@@ -164,9 +168,10 @@ function volume(namespace) {
   };
 }
 
-function about({ metadata }) {
-  const pairs = (values = {}) => Object.entries(values).filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
-    .map(([key, value]) => el("div", { class: "pair" }, el("span", { class: "hint" }, foreign(key, 400), " "), foreign(value, 400)));
-  return section(t("summary.more"), facts([[t("field.labels"), pairs(metadata.labels)], [t("field.annotations"), pairs(metadata.annotations)], ["UID", metadata.uid], [t("summary.created"), stamp(metadata.creationTimestamp)]]));
+/** Render the metadata. Tools copy a Secret's manifest into its annotations, so their values are in the YAML tab only. */
+function about({ metadata }, isSecret) {
+  const pairs = (values = {}, isCovered = false) => Object.entries(values).filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
+    .map(([key, value]) => el("div", { class: "pair" }, el("span", { class: "hint" }, foreign(key, 400), " "), isCovered ? null : foreign(value, 400)));
+  return section(t("summary.more"), facts([[t("field.labels"), pairs(metadata.labels)], [t("field.annotations"), pairs(metadata.annotations, isSecret)], ["UID", metadata.uid], [t("summary.created"), stamp(metadata.creationTimestamp)]]));
 }
 

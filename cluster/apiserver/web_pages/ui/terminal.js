@@ -126,7 +126,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
 
   /** Warn that input may be lost while the API server is unresponsive, as the socket does not report it. */
   function warnIfUnresponsive() {
-    const { isSilent } = app.live;
+    const { isSilent } = app.live.connection;
     if (isSilent === wasSilent || !socket) return;
     wasSilent = isSilent;
     said.textContent = isSilent ? t("terminal.silent") : "";

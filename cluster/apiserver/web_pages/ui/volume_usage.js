@@ -9,7 +9,6 @@ const QUERY = "/prometheus/api/v1/query";
 const EVERY = 60_000; // ms; kubelets do not measure more often
 const NODES = 20; // maximum number of nodes to query individually
 const SHARED = 2; // a file system this many times the claim's size is considered shared
-const NEARLY_FULL = 0.9;
 
 export class Fullness {
   #polled = null;
@@ -27,15 +26,15 @@ export class Fullness {
   }
 
   /**
-   * Return `{used, available, share, isShared, state}` for a claim's record, or null if unknown. For a volume on a shared disk,
-   * the figures are the disk's. `state` is null unless the volume is nearly full.
+   * Return `{used, available, share, isShared}` for a claim's record, or null if unknown. For a volume on a shared disk,
+   * the figures are the disk's.
    */
   of(claim) {
     if (!this.#isClosed) this.#follow();
     const measured = this.#polled?.value?.get(`${claim.namespace}/${claim.name}`);
     if (!measured || !(measured.capacity > 0)) return null;
     const share = 1 - measured.available / measured.capacity;
-    return { ...measured, share, isShared: measured.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
+    return { ...measured, share, isShared: measured.capacity > SHARED * claim.size };
   }
 
   /** Restart polling when the set of nodes that use the claims changes. */

@@ -5,7 +5,7 @@ import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { bytes, cores } from "./quantities.js";
 import { Table, ageColumn, nameColumn, namespaceColumn, stateColumn } from "./table.js";
-import { stateNow, worstStates } from "./problems.js";
+import { stateOf } from "./states.js";
 import { age, number, t } from "./i18n.js";
 
 const KEY = "hanse-ui-pods";
@@ -13,15 +13,12 @@ const KEY = "hanse-ui-pods";
 export function workloadsPage(app, root) {
   let showPods = sessionStorage.getItem(KEY) === "yes";
   const usageOf = new Map(); // by workload
-  let worst = new Map();
-  // A Pod's problem is more specific than the workload's unready count.
-  const stateOf = (record) => worst.get(`${kindOf(record.kind).kind}/${record.namespace}/${record.name}`) ?? stateNow(record);
 
   const columns = () => [
     { ...nameColumn((record) => [!showPods && kindOf(record.kind).kind, record.namespace, age(record.created)].filter(Boolean).join(" · ")), wide: `minmax(0, ${showPods ? 4 : 2.6}fr)` },
     showPods ? null : { key: "type", label: t("column.kind"), minor: true, spare: true, wide: "96px", value: (record) => record.kind, cell: (record) => kindOf(record.kind).kind },
     app.scope ? null : namespaceColumn(),
-    stateColumn(stateOf),
+    stateColumn((record) => stateOf(app.live, record)),
     { key: "ready", label: t("column.ready"), minor: true, wide: "68px", end: true, value: (record) => record.ready, cell: ready },
     showPods ? { key: "restarts", label: t("column.restarts"), minor: true, spare: true, wide: "80px", end: true, value: (record) => record.restarts, cell: (record) => (record.restarts ? number(record.restarts) : "") } : null,
     { key: "cpu", label: "CPU", minor: true, spare: true, wide: "60px", end: true, value: (record) => usage(record)?.cpu ?? -1, cell: (record) => amount(usage(record)?.cpu, cores) },
@@ -70,7 +67,6 @@ export function workloadsPage(app, root) {
     // A CronJob's Jobs are listed on its own page.
     const all = [...stores.flatMap((store) => [...store.all.values()]).filter((record) => record.owner?.kind !== "CronJob"), ...bare];
     sumUsage();
-    worst = showPods ? new Map() : worstStates(pods.all.values());
     const tab = (label, isPods) => el("button", { type: "button", "aria-pressed": String(showPods === isPods), onclick: () => choose(isPods) }, label);
     const heading = [el("h1", {}, t("nav.workloads")), el("div", { class: "choice", role: "group", "aria-label": t("nav.workloads") }, tab(t("workloads.all"), false), tab(t("pods"), true))];
     const least = stores.find((store) => !store.whole && store.state !== "forbidden") ?? stores.find((store) => store.state !== "forbidden") ?? stores[0];

@@ -1,17 +1,20 @@
 // The YAML tab: view an object, preview an edit, then apply it.
 
-import { path } from "./api.js";
-import { around, difference } from "./diff.js";
+import { ApiError, YAML, path } from "./api.js";
+import { around, difference, merged } from "./diff.js";
 import { el, fill, foreign, update } from "./dom.js";
 import { action, say } from "./components.js";
 import { t } from "./i18n.js";
 
-const YAML = "application/yaml";
 const APPLY = "application/apply-patch+yaml";
 const MANAGER = "fieldManager=hanse-ui";
 const STATUS = /^status:.*\n(?:(?:[ -].*)?\n)*/m;
 const VERSION = /^ {2}resourceVersion: .*$/m;
+const STRICT = "fieldValidation=Strict";
 const TRIES = 4;
+
+/** The edits that are not applied yet, by user and object. They are not stored, because they can have a Secret's values. */
+export const drafts = new Map();
 
 /** Remove managedFields from the YAML. */
 export function readable(yaml) {
@@ -34,37 +37,43 @@ const compared = (yaml) => readable(yaml).replace(/^ {2}(resourceVersion|generat
 
 const statusOf = (yaml) => STATUS.exec(yaml)?.[0] ?? "";
 
-/**
- * Rebase an edit of `before` onto `now` if only the status changed, which controllers update often. Return null if anything
- * else changed.
- */
+/** Return whether two versions differ in more than their status, which controllers update often. */
+const differ = (one, other) => compared(one).replace(STATUS, "") !== compared(other).replace(STATUS, "");
+
+/** Give an edit of `before` the resourceVersion of `now`, and its status unless that was edited. */
 function rebased(edited, before, now) {
-  if (compared(before).replace(STATUS, "") !== compared(now).replace(STATUS, "")) return null;
-  const text = edited.replace(VERSION, () => VERSION.exec(now)[0]);
+  const [version] = VERSION.exec(now);
+  const text = VERSION.test(edited) ? edited.replace(VERSION, () => version) : edited.replace(/^metadata:\n(?= {2}\S)/m, (start) => `${start}${version}\n`);
   return statusOf(edited) === statusOf(before) ? `${text.replace(STATUS, "").replace(/\n?$/, "\n")}${statusOf(now)}` : text;
 }
 
 export function yamlTab(app, root, { kind, namespace, name, api }) {
   const where = path(kind, namespace, name);
+  const draftKey = `${app.user} ${where}`;
   const bar = el("div", { class: "log-bar" });
   const findings = el("div", { class: "findings", "aria-live": "polite" });
   const text = el("pre", { class: "yaml", tabindex: "0" });
   const numbers = el("div", { class: "numbers", "aria-hidden": "true" });
-  const area = el("textarea", { class: "yaml", "aria-label": "YAML", spellcheck: "false", autocomplete: "off", wrap: "off", oninput: () => { count(); drawBar(); } });
+  const area = el("textarea", { class: "yaml", "aria-label": "YAML", spellcheck: "false", autocomplete: "off", wrap: "off", oninput: edited });
   const editor = el("div", { class: "editor", hidden: true }, numbers, area);
   fill(root, bar, findings, text, editor);
   let shown = "";
   let before = "";
   let mayChange = false;
   let isEditing = false;
+  let isCovered = kind.name === "secrets";
   let checked = null; // the text whose diff is shown
 
   async function read() {
-    return readable(await api.text(where, { accept: YAML }));
+    return readable(await api.yaml(where));
   }
 
   async function renew(version) {
     shown = version;
+    if (isCovered) {
+      text.textContent = t("yaml.covered");
+      return;
+    }
     try {
       text.replaceChildren(coloured(await read()));
     } catch (error) {
@@ -79,16 +88,39 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     if (numbers.childElementCount !== lines) fill(numbers, Array.from({ length: lines }, (_, at) => el("div", {}, String(at + 1))));
   }
 
-  async function edit() {
-    before = await read();
-    area.value = before;
+  function reveal() {
+    isCovered = false;
+    renew(shown);
+    drawBar();
+    resume();
+  }
+
+  function edited() {
+    if (area.value === before) drafts.delete(draftKey);
+    else drafts.set(draftKey, { before, text: area.value });
+    count();
+    drawBar();
+  }
+
+  function enter(draft) {
+    ({ before, text: area.value } = draft);
     isEditing = true;
     leaveOrEnter();
+  }
+
+  function resume() {
+    if (!isCovered && drafts.has(draftKey)) enter(drafts.get(draftKey));
+  }
+
+  async function edit() {
+    const latest = await read();
+    enter({ before: latest, text: latest });
     area.focus();
     area.setSelectionRange(0, 0);
   }
 
   function leave() {
+    drafts.delete(draftKey);
     isEditing = false;
     leaveOrEnter();
     bar.querySelector("button")?.focus();
@@ -107,18 +139,19 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     const isReady = checked === area.value;
     update(bar, isEditing
       ? [action(t("yaml.check"), check, { primary: !isReady, disabled: area.value === before }), action(t("yaml.apply"), apply, { primary: isReady, disabled: !isReady }), action(t("cancel"), leave)]
-      : mayChange ? action(t("yaml.edit"), edit) : el("span", { class: "hint" }, t("yaml.readOnly")));
+      : isCovered ? action(t("data.reveal"), reveal) : mayChange ? action(t("yaml.edit"), edit) : el("span", { class: "hint" }, t("yaml.readOnly")));
   }
 
-  /** Send the YAML to the API. Return `{sent, base, after}`, where `base` is the version that was edited. */
-  async function put(wanted, query) {
+  /** Call `send` with the edit. Return `{sent, base, after}`. Throws a conflict if another change would be undone. */
+  async function put(wanted, send) {
     for (let tried = 1; ; tried += 1) {
-      const now = await read();
-      const sent = rebased(wanted, before, now);
+      const base = await read();
+      if (differ(before, base)) throw new ApiError(409, "the object has been modified");
+      const sent = rebased(wanted, before, base);
       try {
-        return { sent: sent ?? wanted, base: sent ? now : before, after: await api.text(`${where}?${query}`, { method: "PUT", body: sent ?? wanted, type: YAML, accept: YAML }) };
+        return { sent, base, after: await send(sent) };
       } catch (error) {
-        if (error.code !== 409 || !sent || tried === TRIES) throw error;
+        if (error.code !== 409 || tried === TRIES) throw error;
       }
     }
   }
@@ -127,7 +160,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
   async function check() {
     const wanted = area.value;
     try {
-      const { sent, base, after } = await put(wanted, `dryRun=All&${MANAGER}`);
+      const { sent, base, after } = await put(wanted, (body) => api.yaml(`${where}?dryRun=All&${MANAGER}&${STRICT}`, { method: "PUT", body, type: YAML }));
       const others = await conflicts(sent.replace(VERSION, ""));
       const lines = difference(compared(base), compared(after));
       checked = wanted;
@@ -142,7 +175,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
 
   async function conflicts(wanted) {
     try {
-      await api.text(`${where}?dryRun=All&${MANAGER}`, { method: "PATCH", body: wanted, type: APPLY, accept: YAML });
+      await api.text(`${where}?dryRun=All&${MANAGER}`, { method: "PATCH", body: wanted, type: APPLY, accept: "application/json" });
       return [];
     } catch (error) {
       if (error.code !== 409 || !error.causes?.length) return []; // the dry run has already reported other errors
@@ -152,7 +185,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
 
   async function apply() {
     try {
-      await put(area.value, MANAGER);
+      await put(area.value, (body) => api.text(`${where}?${MANAGER}&${STRICT}`, { method: "PUT", body, type: YAML, accept: "application/json" }));
       leave();
       say(t("yaml.applied", { name }), "good");
     } catch (error) {
@@ -168,13 +201,20 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     }
     const current = await api.request(where);
     const last = (current.metadata.managedFields ?? []).filter((entry) => entry.subresource !== "status").sort((a, b) => (a.time < b.time ? 1 : -1))[0];
-    const rebase = async () => {
-      before = await read();
-      await check();
-    };
-    fill(findings, el("div", { class: "warning" }, el("p", {}, t("yaml.changed", { manager: last?.manager ?? "?" })), action(t("yaml.compare"), rebase)));
+    fill(findings, el("div", { class: "warning" }, el("p", {}, t("yaml.changed", { manager: last?.manager ?? "?" })), action(t("yaml.compare"), merge)));
   }
 
+  /** Add the changes of others to the edit, and preview the result. */
+  async function merge() {
+    const latest = await read();
+    const { text: both, hasConflicts } = merged(rebased(before, before, latest), rebased(area.value, before, latest), rebased(latest, latest, latest));
+    [before, area.value] = [latest, both];
+    edited();
+    await check();
+    if (hasConflicts) findings.prepend(el("p", { class: "warning" }, t("yaml.overwrites")));
+  }
+
+  resume();
   app.rights.may("update", kind, { namespace, name }).then((may) => {
     mayChange = may;
     drawBar();

@@ -1,0 +1,31 @@
+// The state that the UI shows for an object. What an object says about itself is only good or quiet: each warning comes from the
+// cluster's list of problems.
+
+import { kindOf } from "./kinds.js";
+import { spelled } from "./problem_view.js";
+
+/** Return the problems of a record, and those of its workload and its node that explain its state. */
+export function problemsOf(live, record) {
+  const { namespace, name, node, state } = record;
+  const about = (kind, object, within = namespace) => live.problems.about({ kind, namespace: within, name: object });
+  const own = about(kindOf(record.kind).kind, name);
+  if (state.word === "finished") return own;
+  const top = record.owner?.kind === "Job" && live.store("jobs").all.get(`jobs/${namespace}/${record.owner.name}`)?.owner;
+  const ofOwners = [record.owner, top].filter(Boolean).flatMap((owner) => about(owner.kind, owner.name));
+  // The other Pods of a workload that lacks some are healthy.
+  const concerns = ({ causedBy }) => (state.tone !== "good" && state.word !== "scaledToZero") || (causedBy?.kind === "Node" && causedBy.name === node);
+  return [...own, ...ofOwners.filter(concerns), ...(record.isCutOff ? about("Node", node, "") : [])];
+}
+
+/** Return a record's state as `{word, tone}`, or as `{text, tone, problem}` if it has a problem. */
+export function stateOf(live, record) {
+  return judged(live, record, problemsOf(live, record));
+}
+
+/** Return a record's state in the light of these problems. Nothing is green unless it was checked. */
+export function judged({ problems: list }, { state, namespace }, problems) {
+  const problem = problems.find(({ tone }) => tone === "bad") ?? problems.find(({ tone }) => tone === "warn");
+  if (problem) return { ...state, problem, tone: problem.tone, text: state.word === "deleting" ? "" : spelled(problem.cause || problem.reason) };
+  const isChecked = list.isKnown && (namespace || list.outside.whole);
+  return state.tone === "good" && !isChecked ? { ...state, tone: "quiet" } : state;
+}
