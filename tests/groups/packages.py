@@ -18,6 +18,7 @@ _GROUPS = {
     "cluster/acme/": "federation federated-features tutorial-services",
     "cluster/api/": _API,
     "cluster/apiserver/": f"{_API} api-histories fair-shares streams scale memory software applications",
+    "cluster/apiserver/web_pages/": "quick-web-ui quick-node quick-federation applications",
     "cluster/data/": "data-histories data-safeguards",
     "cluster/data/backups/": "buckets backup-requests rebuild-with-data going-back",
     "cluster/data/copies/": _COPIES,

@@ -84,7 +84,10 @@ _SLOW_INTEGRATION = {
         2,
         *_named("apiserver/", "etcd_faults history upstream_answers workers"),
         *("badinput/test_bodies.py", "clients/test_kopf_operator.py", "etcd/test_client.py"),
-        *_named("", "single_process page_tasks pods_with_claims web_page"),
+        *_named("", "single_process pods_with_claims"),
+    ),
+    "web-ui": _integration(
+        3, *_named("", "web_page page_connection page_data page_oidc page_problems page_tasks"), workers=2
     ),
 }
 """The integration tests that are too slow for `make test`."""

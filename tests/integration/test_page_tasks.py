@@ -2,21 +2,22 @@
 
 import asyncio
 import json
-import os
 import pathlib
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from cluster.testing import ControlPlane, control_plane
 from tests.helm_programs import PINS, helm_program
+from tests.integration import web_page
 from tests.integration.accessibility import accessibility_problems
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.web_page import (
     PLACES,
     browser as browser,
     confirm,
+    edit,
+    has_row,
     look_at,
     page as page,
     press_button,
@@ -58,12 +59,7 @@ OBJECTS = (
 
 
 def run_program(plane: ControlPlane, program: str | pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
-    home = pathlib.Path(plane.kubeconfig).parent
-    env = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
-    argv = [program, *words, "-n", "shop"]
-    done = subprocess.run(argv, env=env, input=stdin, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    return web_page.run_program(plane, program, *words, "-n", "shop", stdin=stdin)
 
 
 @pytest.fixture(scope="module")
@@ -93,12 +89,6 @@ async def admin(page: Page, plane: ControlPlane) -> Page:
     return page
 
 
-async def has_row(page: Page, *words: str) -> None:
-    """Wait for a table or list row that contains all of the strings."""
-    rows = "[...document.querySelectorAll('.grid-row, #page li, .gauge')]"
-    await page.until(f"{rows}.some((row) => {json.dumps(words)}.every((word) => row.innerText.includes(word)))")
-
-
 async def copied(page: Page, button: str) -> str:
     await page.send("Emulation.setFocusEmulationEnabled", enabled=True)
     await page.run("document.onpaste = (event) => { window.pasted = event.clipboardData.getData('text') }")
@@ -110,34 +100,27 @@ async def copied(page: Page, button: str) -> str:
     return str(await page.run("window.pasted"))
 
 
-async def test_overview_shows_problems_of_objects_other_than_pods(admin: Page) -> None:
-    await has_row(admin, "Ingress", "shop.example.com/search routes to Service search, which does not exist.")
-    await has_row(admin, "uploads", "No volume can be provisioned for this claim.", '"fast" not found')
+async def test_overview_shows_the_fullest_quotas(admin: Page) -> None:
     await has_row(admin, "shop services", "4 of 4", "100%")
     await look_at(admin, "resourcequotas/shop/team")
     await has_row(admin, "pods", "of 100")
 
 
 async def test_claim_shows_whether_it_would_survive_its_node(admin: Page, plane: ControlPlane) -> None:
-    def report(reason: str, copied: str) -> None:
+    def report(reason: str) -> None:
         condition = {"type": "SurvivesNodeLoss", "status": str(reason == "Replicated"), "reason": reason}
-        status = {"phase": "Bound", "conditions": [{**condition, "message": HOSTILE, "lastProbeTime": copied}]}
-        run_program(plane, KUBECTL, "patch", "pvc/db", "--subresource=status", "-p", json.dumps({"status": status}))
+        condition |= {"message": HOSTILE, "lastProbeTime": "2020-01-01T00:00:00Z"}
+        patch = json.dumps({"status": {"phase": "Bound", "conditions": [condition]}})
+        run_program(plane, KUBECTL, "patch", "pvc/db", "--subresource=status", "-p", patch)
 
     run_program(plane, KUBECTL, "create", "-f", HERE / "page_claim.yaml")
     run_program(plane, KUBECTL, "wait", "--for=jsonpath={.status.phase}=Bound", "pvc/db")
-    report("Replicated", "2100-01-01T00:00:00Z")
+    report("Replicated")
     await look_at(admin, "persistentvolumeclaims/shop/db")
     await shows(admin, "Survives its node", "Last complete copy", HOSTILE)
-    report("Replicated", "2020-01-01T00:00:00Z")
+    report("FirstCopy")
     await look_at(admin, "storage")
-    await has_row(admin, "db", "Replica not checked")
-    report("WaitingForNode", "2020-01-01T00:00:00Z")
-    await look_at(admin, "")
-    await has_row(admin, "db", "The claim is unavailable", HOSTILE)
-    report("FirstCopy", "2020-01-01T00:00:00Z")
-    run_program(plane, KUBECTL, "annotate", "pvc/db", "local.hanse.io/missing-writes=Writes after noon.")
-    await has_row(admin, "db", "may lack the last writes", "Writes after noon.")
+    await has_row(admin, "db", "Would not survive its node")
     run_program(plane, KUBECTL, "delete", "-f", HERE / "page_claim.yaml")
 
 
@@ -222,18 +205,17 @@ async def test_helm_releases_are_read_from_helm_secrets(admin: Page, plane: Cont
     await shows(admin, '"color": "green"')
     assert await copied(admin, "Copy rollback") == "helm rollback -n shop store 1"
     assert await admin.run("window.ran") is None
+    for address, text in (
+        ("secrets/shop/sh.helm.release.v1.store.v2", "Helm's record of revision 2 of the release store"),
+        ("deployments/shop/store", "It belongs to the Helm release store"),
+    ):
+        await look_at(admin, address)
+        await press_button(admin, "Delete")
+        await shows(admin, text)
+        await press_button(admin, "Cancel")
 
 
-async def edit(page: Page, old: str, new: str) -> None:
-    page.expected = ("409",)  # field manager conflicts
-    await press_button(page, "Edit")
-    await page.until("document.activeElement.matches('textarea.yaml')")
-    at = await page.run(f"document.activeElement.value.indexOf('{old}')")
-    await page.run(f"document.activeElement.setSelectionRange({at}, {at + len(old)})")
-    await page.type(new)
-
-
-async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(admin: Page, plane: ControlPlane) -> None:
+async def test_edit_survives_a_status_update_and_is_merged_with_a_spec_update(admin: Page, plane: ControlPlane) -> None:
     def kubectl(*words: str, **patch: object) -> str:
         return run_program(plane, KUBECTL, *words, *(["--type=merge", "-p", json.dumps(patch)] if patch else []))
 
@@ -254,8 +236,63 @@ async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(ad
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", spec={"host": "b.example.com"})
     await press_button(admin, "Preview")
     await shows(admin, "kubectl-patch modified this object while you were editing.")
-    await press_button(admin, "Compare with the latest version")
-    await admin.until("/- +host: b.example.com/.test(document.querySelector('.diff')?.innerText)")
+    await press_button(admin, "Merge with the latest version")
+    await press_button(admin, "Apply")
+    await admin.until("document.querySelector('.editor').hidden")
+    stored = json.loads(await asyncio.to_thread(kubectl, "get", "certificate/edited", "-o", "json"))
+    assert stored["spec"] == {"days": 3, "host": "b.example.com"}
+
+    await edit(admin, "days: 3", "days: 4")
+    await asyncio.to_thread(kubectl, "patch", "certificate/edited", spec={"days": 5})
+    await press_button(admin, "Preview")
+    await press_button(admin, "Merge with the latest version")
+    await shows(admin, "Your version replaces the other change")
+    await admin.until("/- +days: 5/.test(document.querySelector('.diff')?.innerText)")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("requests:", "request:", 'unknown field "spec.template.spec.containers[0].resources.request"'),
+        ("  replicas: 1", "  replicas: 1\n  replicas: 2", '"replicas"'),
+        ("  replicas: 1", "  replicas: -1", "spec.replicas: Invalid value: -1: must be greater than or equal to 0"),
+        ("  replicas: 1", "  replicas: 3", "Other field managers own these fields"),
+    ],
+)
+async def test_preview_shows_what_the_api_server_objects_to(admin: Page, old: str, new: str, message: str) -> None:
+    await look_at(admin, "deployments/shop/greedy/yaml")
+    await edit(admin, old, new)
+    admin.expected = ("400", "409", "422")
+    await press_button(admin, "Preview")
+    await admin.until("document.querySelector('.findings .warning')")
+    warning = await admin.run("document.querySelector('.findings .warning').innerText")
+    assert message in warning
+    assert "kind: Status" not in warning
+
+
+async def test_draft_is_kept_while_the_user_looks_at_other_pages(admin: Page) -> None:
+    await look_at(admin, "deployments/shop/web/yaml")
+    await edit(admin, "web:1", "web:2")
+    await look_at(admin, "deployments/shop/web/events")
+    await admin.until("!document.querySelector('textarea.yaml')")
+    asks = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+    assert await admin.run(asks)
+    await admin.run("history.back()")
+    await admin.until("document.querySelector('.editor:not([hidden]) textarea')?.value.includes('web:2')")
+    await press_button(admin, "Cancel")
+    assert not await admin.run(asks)
+
+
+async def test_secret_shows_no_value_until_it_is_revealed(admin: Page, plane: ControlPlane) -> None:
+    metadata = {"name": "applied", "annotations": {"tool.example.com/original": "sesame"}}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"password": "sesame"}}
+    await asyncio.to_thread(run_program, plane, KUBECTL, "apply", "-f", "-", stdin=json.dumps(secret))
+    for tab, text in (("", "tool.example.com/original"), ("/yaml", "The YAML of a Secret contains its values.")):
+        await look_at(admin, f"secrets/shop/applied{tab}")
+        await shows(admin, text)
+        assert "sesame" not in await admin.run("document.body.innerHTML")
+    await press_button(admin, "Reveal")
+    await shows(admin, "sesame")
 
 
 async def test_edit_preserves_other_fields(admin: Page, plane: ControlPlane) -> None:

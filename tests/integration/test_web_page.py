@@ -21,6 +21,7 @@ from tests.integration.web_page import (
     look_at,
     page as page,
     press_button,
+    select_namespace,
     shows,
     sign_in,
 )
@@ -94,6 +95,7 @@ async def test_administrator_finds_a_problem_and_changes_objects(
     await page.run(edit)
     await press_button(page, "Preview")
     await page.until("document.querySelector('.diff, .findings .warning')")
+    await press_button(page, "Cancel")
 
     await go(page, "#/secrets/shop/login")
     await shows(page, "11 B, hidden")
@@ -206,8 +208,7 @@ async def test_namespaced_viewer_sees_no_other_namespaces(page: Page, plane: Con
         await look_at(page, address)
         assert "theirs" not in await page.run("document.documentElement.innerHTML"), address
     # Selecting a forbidden namespace shows a message without sending forbidden requests.
-    await page.run("document.getElementById('scope').value = 'theirs'")
-    await page.run("document.getElementById('scope').dispatchEvent(new Event('change'))")
+    await select_namespace(page, "theirs")
     for address in (*PLACES, "deployments/theirs/theirs-app", "secrets/theirs/login"):
         await look_at(page, address)
         assert "ServiceAccount" not in await page.run("document.getElementById('page').innerText"), address

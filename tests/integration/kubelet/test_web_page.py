@@ -134,6 +134,26 @@ async def test_claim_shows_usage_reported_by_node(api: "Api", node: NodeUnderTes
         await page.until("/disk \\d+% full[^]*db/.test(document.getElementById('page').innerText)")
 
 
+async def test_logs_show_a_last_line_without_a_newline_and_an_empty_earlier_log(
+    api: "Api", node: NodeUnderTest, page: Page
+) -> None:
+    await node.create("abrupt", "containers: [{name: main, command: [sh, -c, 'printf no-newline; exit 3']}]")
+    await node.create("mute", "containers: [{name: main, command: [sh, -c, 'exit 3']}]")
+    await node.create("steady", TALKS)
+    await node.until("mute", lambda pod: any(status["restartCount"] for status in statuses(pod)))
+    page.expected = ("/log?",)  # between two containers
+    await sign_in(page, api.url, TOKEN)
+    await look_at(page, f"pods/{node.namespace}/abrupt/logs")
+    lines = "[...document.querySelectorAll('.log .text')].map((line) => line.textContent)"
+    await page.until(f"{lines}.length > 1")
+    assert set(await page.run(lines)) == {"no-newline"}
+    for pod, text in (("mute", "The previous container wrote no log."), ("steady", "No container has been restarted.")):
+        await look_at(page, f"pods/{node.namespace}/{pod}/logs")
+        await page.until(f"document.querySelector('h1').innerText === '{pod}' && document.querySelector('.toggle')")
+        await page.run("document.querySelector('.toggle input').click()")
+        await shows(page, text)
+
+
 async def focused(page: Page) -> str:
     """Return the accessible name of the focused element."""
     name: str = await page.run(_NAME)
@@ -180,8 +200,11 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
 
     await sign_in(page, api.url, TOKEN)
     # Find the failing Pod, its previous log and its Events.
-    await shows(page, "crashing", "exits with code 3")
-    await tab_to(page, "crashing")
+    await page.press("/")
+    await page.type("crashing")
+    await page.until("document.querySelectorAll('.grid-row').length === 1")
+    await page.press("Enter")
+    await page.press("ArrowDown")
     await page.press("Enter")
     await shows(page, "Containers")
     await open_tab(page, "Logs")
@@ -193,6 +216,7 @@ async def test_common_tasks_work_with_keyboard_only(api: "Api", node: NodeUnderT
 
     # Find a workload by name, then search and download the logs of all its Pods.
     await page.press("/")
+    await page.press("a", control=True)
     await page.type("shop")
     await page.until("location.hash === '#/workloads' && document.querySelector('.grid-row[id*=deployments]')")
     await page.press("Enter")
