@@ -11,7 +11,6 @@ from typing import Any
 from cluster.api.custom_resource import CustomResource, as_text
 from cluster.api.printers import ages
 from cluster.api.printers.descriptions import description
-from cluster.api.problems.kinds import CHECKS
 from cluster.api.structural_schema import paths
 from cluster.machinery.objects import Object
 
@@ -28,10 +27,6 @@ def columns(resource: CustomResource) -> list[Object]:
 
 def cells(resource: CustomResource, obj: Object, now: datetime) -> list[Any]:
     name = obj["metadata"].get("name", "")
-    if resource.qualified == CHECKS.qualified:  # a stored state would stay "current" after its writer has stopped
-        from cluster.api.problems.records import why_unknown  # the build imports this module, and has no msgspec
-
-        obj = {**obj, "state": why_unknown(obj, now) or "The list is current."}
     if not resource.printer_columns:
         return [name, ages.since(obj["metadata"].get("creationTimestamp"), now)]
     return [name, *(_cell(column, obj, now) for column in resource.printer_columns)]

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from cluster.api.resources import Resource
+from cluster.machinery.manifests import read_manifests
 from cluster.machinery.objects import Object, copy_object
 
 GROUP = "status.hanse.io"
@@ -23,8 +24,6 @@ MANIFEST = Path(__file__).with_name("addon") / "problems.yaml"
 
 def problem_definitions() -> list[Object]:
     """Return the CRDs, without the labels of an addon."""
-    from cluster.machinery.manifests import read_manifests  # the build imports this module, and has no YAML parser
-
     return [
         copy_object({**obj, "metadata": {"name": obj["metadata"]["name"]}})
         for obj in read_manifests(MANIFEST.read_bytes())

@@ -7,6 +7,7 @@ import orjson
 from cluster.api import printers
 from cluster.api.printers import ages
 from cluster.api.problems.kinds import CHECKS
+from cluster.api.problems.records import why_unknown
 from cluster.apiserver.registry.kinds import Kind
 from cluster.machinery.memo import MIB, memoized
 from cluster.machinery.timestamps import from_unix
@@ -32,8 +33,10 @@ def is_printed(kind: Kind, entry: Entry) -> bool:
 
 def encoded_cells(kind: Kind, entry: Entry, now: float) -> bytes:
     """Return the JSON list of an object's cells. `now` is in seconds since the epoch."""
-    if kind.resource.kind == CHECKS.kind:  # its state depends on the time
-        return orjson.dumps(printers.cells(kind.resource, kind.printed(entry), from_unix(int(now))))
+    if kind.resource.qualified == CHECKS.qualified:  # a stored state would stay current after its writer has stopped
+        check, time = kind.printed(entry), from_unix(int(now))
+        state = why_unknown(check, time) or "The list is current."
+        return orjson.dumps(printers.cells(kind.resource, {**check, "state": state}, time))
     row = entry.row
     if not isinstance(row, _PrintedRow) or row.kind_id != kind.id:
         parts = orjson.dumps(printers.cells(kind.resource, kind.printed(entry), ages.LATER)).split(_MARK)

@@ -2,17 +2,15 @@
 
 from collections.abc import Iterator
 
-from cluster.api.problems.records import ref_of
-from cluster.api.resources import NODES
 from cluster.controller_manager.problems.observed import Check, NotCheckedError, Observed
-from cluster.machinery.objects import Object, is_ready
-from cluster.problems import Problem, Ref, Severity
+from cluster.machinery.objects import Object
+from cluster.problems import Problem, Severity
 
 DERIVED = "problem"
 """Label of an alert that only repeats what the list of problems says."""
 
 
-def problem_of(alert: Object, dead_node: Ref | None) -> Problem:
+def problem_of(alert: Object) -> Problem:
     """Convert an alert of Prometheus's API. The rule's `for` has already delayed it."""
     labels = dict(alert["labels"])
     kind, severity = labels.pop("alertname"), labels.pop("severity", "")
@@ -21,15 +19,13 @@ def problem_of(alert: Object, dead_node: Ref | None) -> Problem:
         (alert.get("annotations") or {}).get("summary") or kind,
         subject=",".join(f"{name}={value}" for name, value in sorted(labels.items()) if name != "cluster"),
         severity=Severity(severity) if severity in list(Severity) else Severity.WARNING,
-        caused_by=dead_node if kind == "TargetDown" else None,
     )
 
 
 def _find(observed: Observed) -> Iterator[Problem]:
     if isinstance(observed.alerts, str):
         raise NotCheckedError(observed.alerts)
-    dead = [ref_of(node) for node in observed.all(NODES) if not is_ready(node)] if observed.alerts else []
-    return (problem_of(alert, next(iter(dead), None)) for alert in observed.alerts if DERIVED not in alert["labels"])
+    return (problem_of(alert) for alert in observed.alerts if DERIVED not in alert["labels"])
 
 
-CHECK = Check("alerts", (NODES,), _find)
+CHECK = Check("alerts", (), _find)

@@ -1,12 +1,13 @@
 # Written by `provision`; changes are overwritten. Where upstream's mixins have the alert, it has their name.
 groups:
   # These need Prometheus's series, or must work while the controller manager cannot.
+  # The label `problem` marks an alert that the cluster's list of problems already covers.
   - name: series
     rules:
       - alert: TargetDown
         expr: 100 * count by (cluster, job) (up == 0) / count by (cluster, job) (up) > 10
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: warning, problem: "true"}
         annotations: {summary: "{{ $value | humanize }} % of {{ $labels.job }} targets are down"}
       - alert: KubeAPIErrorBudgetBurn
         # The error budget is 1 % of requests in 30 days. At this rate it lasts two days.
@@ -24,7 +25,7 @@ groups:
       - alert: etcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, problem: "true"}
         annotations: {summary: "etcd member {{ $labels.instance }} has no leader"}
       - alert: etcdHighFsyncDurations
         expr: |
@@ -51,12 +52,12 @@ groups:
         expr: max without (instance, job, state, check) (hanse_problem{state="firing",check!="alerts"})
       - &problem
         alert: KubePodCrashLooping
-        expr: hanse:problem:firing{cause=~"CrashLoop|OutOfMemory|LivenessProbe"}
+        expr: hanse:problem:firing{cause=~"CrashLoop|OutOfMemory|LivenessProbe|StartupProbe|InitContainer|StartError"}
         labels: {problem: "true"}
         annotations: {summary: "{{ $labels.kind }} {{ $labels.name }} has the problem {{ $labels.reason }}: run provision status"}
       - <<: *problem
         alert: KubePodNotReady
-        expr: hanse:problem:firing{reason=~"ApplicationDown|ApplicationDegraded",cause!~"CrashLoop|OutOfMemory|LivenessProbe"}
+        expr: hanse:problem:firing{reason=~"ApplicationDown|ApplicationDegraded|RolloutStuck|JobStuck",cause!~"CrashLoop|OutOfMemory|LivenessProbe|StartupProbe|InitContainer|StartError"}
       - {<<: *problem, alert: KubeDeploymentRolloutStuck, expr: 'hanse:problem:firing{reason="KubeDeploymentRolloutStuck"}'}
       - {<<: *problem, alert: KubeHpaMaxedOut, expr: 'hanse:problem:firing{reason="KubeHpaMaxedOut"}'}
       - {<<: *problem, alert: KubeJobFailed, expr: 'hanse:problem:firing{reason="KubeJobFailed"}'}
