@@ -439,10 +439,11 @@ def ui(name: str | None, hours: int, as_json: bool) -> None:
     with report_errors(as_json):
         session = asyncio.run(login(homes.select_home(name), hours))
         if as_json:
-            print_json({"url": session.url, "token": session.token, "expires": session.expires})
+            urls = {"url": session.url, "otherUrls": list(session.other_urls)}
+            print_json({**urls, "token": session.token, "expires": session.expires})
             return
         left = age(session.expires, utc_now())
         click.echo(f"{session.url}\n\nToken, valid for {left}, until {session.expires}:\n{session.token}")
-        click.echo(
-            "The certificate is signed by the federation's own CA, so your browser will show a warning.", err=True
-        )
+        if session.other_urls:
+            click.echo(f"If that host fails, use {' or '.join(session.other_urls)}.", err=True)
+        click.echo("Your browser shows a warning until it trusts the federation's own CA.", err=True)

@@ -12,7 +12,6 @@ from federation.api.resources import CLUSTERS
 from federation.errors import UnreachableError
 from federation.host.control_plane import client
 from federation.host.home import Home
-from federation.host.services import url
 
 ACCOUNT = "board"
 ROLE = "federation:board"
@@ -26,11 +25,13 @@ class DashboardAccess:
     token: str
     expires: str
     """RFC 3339."""
+    other_urls: tuple[str, ...]
+    """Those of the federation's other hosts. `url` is that of a host that has just responded."""
 
 
 async def login(home: Home, hours: int) -> DashboardAccess:
     """Create the ServiceAccount if necessary and issue a token for it. Raises FederateError."""
-    description = home.require()
+    home.require()
     try:
         async with client(home) as api:
             for resource, obj in _objects():
@@ -43,14 +44,15 @@ async def login(home: Home, hours: int) -> DashboardAccess:
             response = await api.create(
                 resources.SERVICE_ACCOUNTS, request, namespace=SYSTEM_NAMESPACE, name=ACCOUNT, subresource="token"
             )
+            servers = dict.fromkeys((api.server, *api.config.servers))
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
             f"cannot create a dashboard token for federation {home.name}",
             why=str(error),
             next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
-    status = response["status"]
-    return DashboardAccess(f"{url(description)}/board/", status["token"], status["expirationTimestamp"])
+    status, (first, *others) = response["status"], (f"{server}/board/" for server in servers)
+    return DashboardAccess(first, status["token"], status["expirationTimestamp"], tuple(others))
 
 
 def _objects() -> list[tuple[resources.Resource, Object]]:

@@ -1,5 +1,6 @@
 """Fixtures and helpers for the tests of the dashboard."""
 
+import contextlib
 import json
 import pathlib
 from collections.abc import AsyncIterator
@@ -7,12 +8,22 @@ from typing import Any
 
 import pytest
 
+from cluster.api.problems.kinds import CHECKS, CURRENT
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
 from cluster.client.rest import ApiClient
+from cluster.clock import unix_time, utc_now
+from cluster.data.applications.selection import list_all
+from cluster.machinery.status_errors import NotFound
+from cluster.machinery.timestamps import from_unix
+from cluster.notifications import tracking
+from cluster.notifications.listing import Listing
+from cluster.problems import Findings
 from federation.api.kinds import VERSION
-from federation.api.resources import CLUSTERS, PLACEMENTS
+from federation.api.resources import CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
 from federation.apiserver.profile import profile
+from federation.applications.state.reading import read_states
+from federation.problems.find import Observed, find_problems
 from tests.federations.simulated.stack import own_task
 from tests.integration.control_plane_processes import KUBECONFIG, TOKEN
 from tests.integration.federation import chromium
@@ -56,7 +67,19 @@ async def page(browser: str, federation: Endpoint) -> AsyncIterator[Page]:
 @pytest.fixture
 async def api(federation: Endpoint) -> AsyncIterator[ApiClient]:
     async with ApiClient.from_kubeconfig(federation.kubeconfig) as client:
+        await report(client)
         yield client
+
+
+async def report(api: ApiClient, age: float = 0) -> None:
+    """List the problems of the stored objects, as a controller manager did `age` seconds ago after their grace."""
+    clusters, placements, names = [await list_all(api, kind) for kind in (CLUSTERS, PLACEMENTS, DNS_RECORD_SETS)]
+    observed = Observed(clusters, placements, names, (), states=await read_states(api, placements))
+    findings, time = Findings(find_problems(observed, utc_now())), unix_time()
+    tracked = tracking.advance(tracking.advance({}, findings, time - 900), findings, time)
+    with contextlib.suppress(NotFound):
+        await api.delete(CHECKS, CURRENT)
+    await Listing(api).write(tracking.shown_in(tracked, time), (), from_unix(int(time - age)))
 
 
 async def add_cluster(api: ApiClient, name: str, region: str, phase: str = "Ready", **more: Any) -> None:
@@ -101,3 +124,20 @@ async def sign_in(page: Page, url: str, token: str = TOKEN) -> None:
 
 async def text(page: Page, selector: str) -> str:
     return await page.run(f"document.querySelector({json.dumps(selector)}).innerText")
+
+
+async def shows(page: Page, selector: str, *words: str) -> None:
+    for word in words:
+        await page.until(f"document.querySelector({json.dumps(selector)})?.innerText.includes({json.dumps(word)})")
+
+
+async def green_texts(page: Page) -> list[str]:
+    """Return the visible texts in the color of a healthy state."""
+    return await page.run("""{
+        const probe = document.body.appendChild(document.createElement("p"));
+        probe.style.color = "var(--good)";
+        const good = getComputedStyle(probe).color;
+        probe.remove();
+        const isGreen = (one) => one.checkVisibility() && getComputedStyle(one).color === good;
+        [...document.querySelectorAll("#app *")].filter(isGreen).map((one) => one.textContent);
+    }""")

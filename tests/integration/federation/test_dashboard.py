@@ -1,19 +1,30 @@
 """The dashboard in a real Chromium: its content, live updates, and protection against script injection."""
 
 import asyncio
+import contextlib
 import datetime as dt
 import json
 import pathlib
-import re
+from dataclasses import replace
 
 import aiohttp
 
-from cluster.api.resources import NAMESPACES, SERVICES
+from cluster.api.problems.kinds import CHECKS, PROBLEMS
+from cluster.api.resources import NAMESPACES, SERVICES, Resource, named
 from cluster.client.rest import ApiClient
+from cluster.machinery.status_errors import Forbidden
 from cluster.machinery.timestamps import format_time
-from federation.api.kinds import GROUP, VERSION
-from federation.api.resources import CLUSTERS, DNS_POLICIES, DNS_RECORD_SETS, PLACEMENTS, PROTECTED_APPLICATIONS
-from tests.federations.simulated.objects import Objects
+from federation.api.kinds import VERSION
+from federation.api.resources import (
+    CLUSTERS,
+    DATA_OPERATIONS,
+    DNS_POLICIES,
+    DNS_RECORD_SETS,
+    PLACEMENTS,
+    PROTECTED_APPLICATIONS,
+)
+from federation.controller_manager.default_roles import DefaultRoles
+from tests.federations.simulated.stack import background
 from tests.integration.control_plane_processes import TOKEN
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.federation.dashboard import (
@@ -23,21 +34,35 @@ from tests.integration.federation.dashboard import (
     add_cluster,
     api as api,
     federation as federation,
+    green_texts,
     page as page,
     place,
+    report,
     set_status,
+    shows,
     sign_in,
     text,
 )
 from tests.integration.federation.processes import Endpoint, federation_apiserver
 from tests.integration.web_page import browser as browser
 from tests.ports import free_ports
+from tests.waiting import until
 
 pytestmark = NEEDS_CHROMIUM
 
 
 async def add_namespace(api: ApiClient, name: str) -> None:
     await api.create(NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+
+
+def ago(minutes: int) -> str:
+    return format_time(dt.datetime.now(dt.UTC) - dt.timedelta(minutes=minutes))
+
+
+async def may_list(client: ApiClient, resource: Resource, namespace: str) -> bool:
+    with contextlib.suppress(Forbidden):
+        return bool(await client.list(resource, namespace=namespace))
+    return False
 
 
 async def names_read_aloud(page: Page, role: str) -> list[str]:
@@ -146,12 +171,9 @@ async def test_dashboard_shows_placement_and_health(page: Page, federation: Endp
     assert await page.run("sessionStorage.length") == 0
 
 
-async def test_problems_are_listed_first_with_response_and_next_step(
-    page: Page, federation: Endpoint, api: ApiClient
+async def test_a_lost_site_is_one_problem_and_its_applications_say_why_they_are_down(
+    page: Page, federation: Endpoint, api: ApiClient, tmp_path: pathlib.Path
 ) -> None:
-    def ago(minutes: int) -> str:
-        return format_time(dt.datetime.now(dt.UTC) - dt.timedelta(minutes=minutes))
-
     await add_namespace(api, "shop")
     await add_cluster(api, "east", "eu-1", nodes={"total": 3, "ready": 3})
     lost = {"type": "Ready", "status": "False", "reason": "ClusterNotReachable", "lastTransitionTime": ago(5)}
@@ -159,125 +181,170 @@ async def test_problems_are_listed_first_with_response_and_next_step(
     ready = {"state": "Applied", "wanted": 4, "status": {"replicas": 5, "readyReplicas": 5}}
     gone = [{"cluster": "west", "why": "Evicted", "propagation": "Background", "since": ago(4)}]
     await place(api, "shop", "web", {"east": ready}, tombstones=gone)
-    down = {"type": "Available", "status": "False", "lastTransitionTime": ago(7)}
-    half = {"replicas": 4, "readyReplicas": 1, "conditions": [down]}
-    await place(api, "shop", "cart", {"east": {"state": "Applied", "wanted": 4, "status": half}})
-    stuck = {"succeeded": 1, "active": 2, "ready": 0, "startTime": ago(6)}
-    await place(api, "shop", "import", {"east": {"state": "Applied", "wanted": 4, "status": stuck}}, job=True)
+    pinned = {"west": {"state": "Applied", "status": {"replicas": 1, "readyReplicas": 1}}}
+    await place(api, "shop", "admin", pinned, passedOver=[{"cluster": "east", "why": "the policy does not select it"}])
+    quota = {"type": "ReplicaFailure", "status": "True", "message": "exceeded quota: compute"}
+    await place(api, "shop", "cart", {"east": {"state": "Applied", "status": {"conditions": [quota]}}}, tombstones=gone)
+    await report(api)
     await sign_in(page, federation.url)
-    await page.until(LIVE)
-    await page.until("document.querySelectorAll('.trouble').length === 3")
-    shown = await text(page, "#troubles")
-    for expected in (
-        "Cluster west is unreachable",
-        "1 application that ran there runs in east.",
-        "federate leave west --force",
-        "Deployment shop/cart: 1 of 4 replicas are ready",
-        "Job shop/import: its Pods do not start",
-    ):
-        assert expected in shown
-    assert len(re.findall(r"for \d+ min", shown)) == 3
+
+    await shows(page, "#problems", "2 problems need attention", "It affects Deployment shop/admin.")
+    await shows(page, "#problems", "no other cluster takes it (east: the policy does not select it)")
+    await shows(page, "#problems", "west is unreachable; east rejects its Pods: exceeded quota: compute")
+    await shows(page, "#problems", "may have writes that no other cluster has, so run `federate leave west --force`")
+    await shows(page, "#totals", "2 failing")
+    rows = " ".join((await text(page, "#lists")).split())
+    assert "admin Deployment in shop Application down 1 cluster · –/1 ready" in rows
+    assert "Moved from west 1 cluster · 4/4 ready" in rows
     assert "had 3 nodes" in await text(page, ".tile[data-health=Unreachable]")
-    assert "1/4 done" in await text(page, "#lists")
-    assert "Moved from west" in await text(page, "#lists")
-    assert "4/4 ready" in await text(page, "#lists")
     assert "Deployment shop/web moved from cluster west" in await text(page, "#story")
-    await page.run("[...document.querySelectorAll('.trouble')].at(-1).click()")
-    await page.until("document.getElementById('details').innerText.includes('No Pods found')")
+    await page.run("document.querySelector('#problems [data-about$=cart] .link').click()")
+    await shows(page, "#details", "exceeded quota", "No Pods found")
+    (tmp_path / "page.png").write_bytes(await page.screenshot())
     for width in (375, 1440):
         await page.size(width, 800)
         assert await page.run("document.documentElement.scrollWidth") == width
+    await page.run("document.documentElement.style.fontSize = '28px'")
+    overflowing = "[...document.querySelectorAll('#story time')].filter((one) => one.scrollWidth > one.clientWidth)"
+    assert await page.run(f"{overflowing}.length") == 0
 
 
-async def test_applications_show_where_their_data_is_and_whether_they_could_fail_over(
-    page: Page, federation: Endpoint, api: ApiClient
+async def test_nothing_is_green_while_the_list_is_stale(page: Page, federation: Endpoint, api: ApiClient) -> None:
+    await add_cluster(api, "east", "eu-1")
+    await place(api, "default", "web", {"east": {"state": "Applied", "wanted": 4, "status": {"readyReplicas": 4}}})
+    await sign_in(page, federation.url)
+    await shows(page, "#app", "No problems found", "4/4 ready", "Live")
+    await page.run("document.querySelector('.row').click()")
+    assert await green_texts(page)
+
+    await report(api, age=85)
+
+    await shows(page, "#app", "Problems are unknown", "Not current", "Nothing fails over without it", "–/4 ready")
+    await shows(page, "#details", "an unknown number of 4 ready")
+    assert await green_texts(page) == []
+
+
+async def test_applications_show_where_their_data_is_and_what_endangers_it(
+    page: Page, federation: Endpoint, api: ApiClient, tmp_path: pathlib.Path
 ) -> None:
     await add_namespace(api, "shop")
     await add_cluster(api, "east", "eu-1")
     ready = {"state": "Applied", "status": {"replicas": 1, "readyReplicas": 1}}
-    await place(api, "shop", "db", {"east": ready}, follows={"schedule": "nightly", "origin": "o"})
-    now = format_time(dt.datetime.now(dt.UTC))
-    data = {"cluster": "east", "backup": {"name": "b", "time": now}, "backupTime": now}
-    data["places"] = [{"source": "Copy", "cluster": "west", "time": now}]
-    schedule = {"apiVersion": "backup.hanse.io/v1beta1", "kind": "BackupSchedule", "name": "nightly", "uid": "2"}
-    await place(
-        api,
-        "shop",
-        "nightly",
-        {"east": {"state": "Applied"}},
-        template=schedule | {"namespace": "shop"},
-        data={"cluster": "east", "application": "shop/nightly"},
-    )
-    await api.create(PROTECTED_APPLICATIONS, {"metadata": {"name": "nightly", "namespace": "shop"}})
-    facts = data
-
-    async def set_readings(readings):
-        status = {"parts": [{"namespace": "shop", "schedule": "nightly", "facts": facts, "readings": readings}]}
-        await api.patch(PROTECTED_APPLICATIONS, "nightly", {"status": status}, namespace="shop", subresource="status")
-
-    await set_readings({})
+    await place(api, "shop", "db", {"east": ready}, volumes={"claims": ["data"], "homes": [{"cluster": "east"}]})
+    await report(api)
     await sign_in(page, federation.url)
-    await page.until("document.getElementById('lists').innerText.includes('data in east · can fail over')")
+    await shows(page, "#problems", "would not survive the loss of its site", "federate protect shop")
+    await shows(page, "#lists", "Data not protected")
 
-    hold = {"reason": "NoStandby", "message": "no standby is available", "command": "federate uncordon west"}
-    await set_readings({"holds": [hold]})
+    await api.patch(PLACEMENTS, "db", {"spec": {"follows": {"schedule": "nightly", "origin": "o"}}}, namespace="shop")
+    facts = {"cluster": "east", "backup": {"name": "b", "time": ago(0)}, "backupTime": ago(0)}
+    facts["places"] = [{"source": "Copy", "cluster": "west", "time": ago(0)}]
+    schedule = {"apiVersion": "backup.hanse.io/v1beta1", "kind": "BackupSchedule", "name": "nightly", "uid": "2"}
+    placed = {"template": schedule | {"namespace": "shop"}, "data": {"cluster": "east", "application": "shop/nightly"}}
+    await place(api, "shop", "nightly", {"east": {"state": "Applied"}}, **placed)
+    await api.create(PROTECTED_APPLICATIONS, {"metadata": {"name": "nightly", "namespace": "shop"}})
 
-    await page.until("document.getElementById('lists').innerText.includes('data in east · failover at risk')")
-    assert "federate uncordon west" in await text(page, "#troubles")
+    async def set_state(state, **readings):
+        parts = [{"namespace": "shop", "schedule": "nightly", "facts": facts, "readings": readings}]
+        change = {"status": {"state": state, "parts": parts}}
+        await api.patch(PROTECTED_APPLICATIONS, "nightly", change, namespace="shop", subresource="status")
+        await report(api)
+
+    await set_state("Protected", warnings=[{"reason": "StandbyCold", "message": "the standby has no copy"}])
+    await shows(page, "#app", "data in east · can fail over", "No problems found")
     await page.run("document.querySelector('.row').click()")
-    await page.until("document.getElementById('details').innerText.includes('at risk: no standby is available')")
+    await shows(page, "#details", "continues from the copy in west, and loses the writes after", "standby has no copy")
 
-    command = "federate status --acknowledge host.shop.test"
-    await set_readings({"warnings": [{"reason": "HostNotPublished", "message": "shop.test stays", "command": command}]})
+    await set_state("AtRisk", holds=[{"reason": "NoStandby", "message": "no standby is available"}])
+    await shows(page, "#details", "no standby is available", "federate status --details")
+    await shows(page, "#totals", "1 with warnings")
+    assert "failing" not in await text(page, "#totals")
+    await page.run("states.value = 'attention'; states.dispatchEvent(new Event('input'))")
+    await shows(page, "#lists", "data in east · failover at risk")
 
-    await page.until("document.getElementById('troubles').innerText.includes('shop/nightly: shop.test stays')")
-    assert command in await text(page, "#troubles")
-
-    drill = {"cluster": "west", "recovery": {"time": now, "seconds": 75, "source": "Backup"}}
+    drill = {"cluster": "west", "recovery": {"time": ago(0), "seconds": 75, "source": "Backup"}}
     measured = {"recoveryObjective": 60, "recoverySeconds": 105, "recoverySource": "the drill in west"}
-    data = {"drills": [drill], "measurements": measured}
-    await set_readings(data)
+    await set_state("Protected", drills=[drill], measurements=measured)
+    await shows(page, "#details", "in 75 s", "the recovery time exceeds the objective of 60 s", "105 s")
 
-    await page.until("/west: recovered .* in 75 s/.test(document.getElementById('details').innerText)")
-    assert "the recovery time of 105 s exceeds the objective of 60 s" in await text(page, "#troubles")
-    assert "continues from the copy in west, and loses the writes after" in await text(page, "#details")
+    left = {"cluster": "west", "since": ago(9), "until": ago(1), "claims": ["data-old"]}
+    await set_state("Protected", unmerged=[left])
+    await shows(page, "#details", f"west keeps writes after {left['since']} that the application lacks in data-old")
+    (tmp_path / "page.png").write_bytes(await page.screenshot())
 
-    died = format_time(dt.datetime.now(dt.UTC) - dt.timedelta(minutes=9))
-    wait = {"reason": "NodeLost", "message": "it waits for the node", "command": "federate data restore", "until": now}
-    data = {"outage": {"message": "StatefulSet db has no ready Pod"}, "holds": [wait, hold]}
-    data["deadNodes"] = [{"name": "east-2", "since": died, "claims": ["data-db-0"]}]
-    await set_readings(data)
-    await api.patch(CLUSTERS, "east", {"status": {"nodes": {"ready": 2, "total": 3}}}, subresource="status")
+    move = {"name": "back", "uid": "3", "type": "Move", "stage": "Copying"}
+    await set_state("Recovering", operation=move, outage={"message": "it has no ready Pod", "isExpected": True})
+    await shows(page, "#lists", "data in east · a move is running")
 
-    await page.until("document.getElementById('troubles').innerText.includes('shop/nightly needs east-2')")
-    await page.until("document.getElementById('lists').innerText.includes('data in east · application down')")
-    troubles = await text(page, "#troubles")
-    for told in ("shop/nightly is down in east: StatefulSet db has no ready Pod", "for 9 min", wait["command"]):
-        assert told in troubles
-    assert hold["message"] not in troubles, "only the main reason"
-    await page.until("document.getElementById('details').innerText.includes('east-2 for 9 min, with data-db-0')")
+    dead = [{"name": "east-2", "since": ago(9), "claims": ["data-db-0"]}]
+    await set_state("AtRisk", outage={"message": "StatefulSet db has no ready Pod"}, deadNodes=dead)
+    await shows(page, "#details", "shop/nightly is down in east: StatefulSet db", "east-2 for 9 min, with data-db-0")
 
 
-async def test_no_duration_is_shown_if_no_status_says_since_when_pods_are_unready(
+async def test_the_last_hour_keeps_an_outage_and_its_failover(page: Page, federation: Endpoint, api: ApiClient) -> None:
+    await add_cluster(api, "east", "eu-1", outages=[{"startTime": ago(30), "endTime": ago(10)}])
+    operation = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"type": "Failover", "schedule": "db"}}
+    await api.create(DATA_OPERATIONS, operation)
+    status = {"from": "east", "to": "west", "startTime": ago(29), "completionTime": ago(28), "result": "Succeeded"}
+    await api.patch(DATA_OPERATIONS, "a", {"status": status}, namespace="default", subresource="status")
+    await sign_in(page, federation.url)
+
+    await shows(page, "#story", "Failover", "Cluster east")
+
+    assert (await text(page, "#story")).splitlines()[2::2] == [
+        "Cluster east is reachable",
+        "Failover of default/db from east to west: Succeeded",
+        "Failover of default/db from east to west began",
+        "Cluster east is unreachable",
+    ]
+
+
+async def test_an_ingress_is_shown_with_all_its_hosts_and_its_missing_service(
     page: Page, federation: Endpoint, api: ApiClient
 ) -> None:
-    await add_namespace(api, "shop")
-    await add_cluster(api, "east", "eu-1")
-    await place(api, "shop", "db", {"east": {"state": "Applied", "wanted": 1, "status": {"replicas": 1}}})
-    changed = format_time(dt.datetime.now(dt.UTC) - dt.timedelta(minutes=31))
-    applied = {
-        "type": "Applied",
-        "status": "True",
-        "reason": "Everywhere",
-        "message": "",
-        "lastTransitionTime": changed,
-    }
-    await api.patch(PLACEMENTS, "db", {"status": {"conditions": [applied]}}, namespace="shop", subresource="status")
+    hosts, backend = ["a.fed.example.com", "b.fed.example.com"], {"service": {"name": "gone", "port": {"number": 80}}}
+    ingress = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"defaultBackend": backend}}
+    await api.create(named("ingresses.networking.k8s.io"), ingress)
+    records = [{"name": host, "type": "A", "ttl": 5, "targets": [{"value": "192.0.2.7"}]} for host in hosts]
+    await api.create(
+        DNS_RECORD_SETS, {"metadata": {"name": "web.ingress"}, "spec": {"records": records}}, namespace="default"
+    )
+    fault = {"name": hosts[0], "cluster": "east", "published": True, "reason": "NotServing"}
+    change = {"status": {"clusterProblems": [fault | {"message": "Service default/gone is not in the cluster"}]}}
+    await api.patch(DNS_RECORD_SETS, "web.ingress", change, namespace="default", subresource="status")
+    await report(api)
     await sign_in(page, federation.url)
+    await page.until(LIVE)
 
-    await page.until("document.getElementById('troubles').innerText.includes('0 of 1 replicas are ready')")
+    await page.run("document.getElementById('tab-names').click()")
 
-    assert "31 min" not in await text(page, "#troubles")
+    await shows(page, ".row", ", ".join(hosts), "Ingress default/web", "Name not served")
+    await page.run("document.querySelector('.row').click()")
+    await shows(page, "#details", "Ingress default/web", *hosts, "nearest clusters first", "default/gone is not in")
+
+
+async def test_the_field_for_the_namespace_names_what_is_shown(
+    page: Page, federation: Endpoint, api: ApiClient
+) -> None:
+    async def enter(namespace):
+        await page.run("document.getElementById('scope').select()")
+        await page.type(namespace)
+        await page.press("Tab")
+
+    await sign_in(page, federation.url)
+    await shows(page, "#problems", "No problems found")
+    await enter("shpo")
+    await shows(page, "#problems", "Problems are unknown", "The namespace shpo does not exist.")
+    await enter("Not valid")
+    await page.run("document.getElementById('theme').focus()")
+    assert await page.run("document.getElementById('scope').value") == "shpo"
+
+    await page.run("document.getElementById('sign-out').click()")
+    await page.type(TOKEN)
+    await page.press("Enter")
+
+    await shows(page, "#problems", "No problems found")
+    assert await page.run("document.getElementById('scope').value") == ""
 
 
 async def test_pods_are_shown_with_their_last_error(page: Page, federation: Endpoint) -> None:
@@ -313,6 +380,7 @@ async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
             await add_cluster(api, "east", "us-east-1")
             await add_cluster(api, "west", "us-west-1")
+            await report(api)
             await sign_in(page, federation.url)
             await page.until(LIVE)
             await set_status(api, "east", {"phase": "Unreachable"})
@@ -321,18 +389,21 @@ async def test_dashboard_follows_changes_and_reconnects_after_a_server_restart(
             isolated = {"type": "Isolated", "status": "True", "reason": "MembersLostAtOnce", "message": "cut off"}
             await set_status(api, "east", {"conditions": [isolated]})
             await page.until("document.querySelector('.tile[data-health=Isolated]')")
-            assert "cut off" in await text(page, "#notices")
             waits = {"type": "DeletionsWait", "status": "True", "reason": "TooMany", "message": "40 of 100 are to go"}
             await set_status(api, "east", {"conditions": [waits]})
-            await page.until("document.getElementById('notices').innerText.includes('40 of 100 are to go')")
+            await report(api)
+            await shows(page, "#problems", "40 of 100 are to go")
             assert "deletions blocked" in await text(page, ".tile[data-health=Unreachable] .word")
             page.expected = ("ERR_CONNECTION", "ERR_EMPTY")  # the server stops below
             await api.delete(CLUSTERS, "west")
             await page.until("document.querySelectorAll('.tile').length === 1")
     await page.until("document.getElementById('live').textContent === 'Reconnecting'")
+    await shows(page, "#notices", "The API server does not respond. This page was last updated at")
+    assert await green_texts(page) == []
     with federation_apiserver(tmp_path / "restarted", port=port) as federation:
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
             await add_cluster(api, "north", "eu-north-1")
+            await report(api)
             await page.until(LIVE)
             await page.until("document.querySelectorAll('.tile').length === 2")
             await set_status(api, "north", {"phase": "Suspect"})
@@ -353,6 +424,8 @@ async def test_object_content_is_displayed_and_never_executed(page: Page, federa
     await api.create(DNS_RECORD_SETS, {**record_set, "spec": {"records": [record]}})
     await sign_in(page, federation.url)
     await page.until(LIVE)
+    await report(api)
+    await shows(page, "#problems", HOSTILE[:60])
     await page.until("document.querySelectorAll('.row').length === 2")
     for click in (".tile", ".row", ".row:nth-child(2)", "#tab-names", ".row"):
         await page.run(f"document.querySelector('{click}').click()")
@@ -366,22 +439,27 @@ async def test_user_limited_to_one_namespace_sees_that_namespace(
 ) -> None:
     for namespace in ("shop", "billing"):
         await add_namespace(api, namespace)
-        await place(api, namespace, f"{namespace}-web", {"east": {"state": "Applied"}})
-    rule = {"apiGroups": [GROUP], "resources": ["placements", "dnsrecordsets"], "verbs": ["get", "list", "watch"]}
-    viewer = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": "viewer"}}
-    binding = {"roleRef": {"kind": "Role", "name": "viewer"}, "subjects": [{"kind": "User", "name": "viewer"}]}
-    shop = Objects(api, "shop")
-    await shop.put({**viewer, "kind": "Role", "rules": [rule]}, {**viewer, "kind": "RoleBinding", **binding})
-    page.expected = ("403",)
+        await place(api, namespace, f"{namespace}-web", {"east": {"state": "Failed", "message": "no"}})
+    await add_cluster(api, "west", "eu-1", "Unreachable")
+    await report(api)
+    binding = {"roleRef": {"kind": "ClusterRole", "name": "view"}, "subjects": [{"kind": "User", "name": "viewer"}]}
+    await api.create(
+        named("rolebindings.rbac.authorization.k8s.io"), {"metadata": {"name": "a"}, **binding}, namespace="shop"
+    )
+    async with background(DefaultRoles(api).run()), ApiClient(replace(api.config, token=VIEWER)) as viewer:
+        await until(lambda: may_list(viewer, PROBLEMS, "shop"), "the role has its rules")
+        await until(lambda: may_list(viewer, CHECKS, ""), "everyone may read the check")
     await sign_in(page, federation.url, VIEWER)
-    for kind in ("placements", "clusters"):
-        await page.until(f"document.getElementById('notices').innerText.includes('You may not read {kind}')")
+    await shows(page, "#notices", "You may not read clusters, placements", "Enter a namespace")
+    await shows(page, "#problems", "Problems are unknown")
     assert await page.run("document.querySelectorAll('.row').length") == 0
     await page.run("document.getElementById('scope').focus()")
     await page.type("shop")
     await page.press("Enter")
-    await page.until("document.querySelector('.row')?.innerText.includes('shop-web')")
-    assert await page.run("document.querySelectorAll('.row').length") == 1
+    await shows(page, ".row", "shop-web")
+    await shows(page, "#problems", "cannot apply objects in east: Deployment shop/shop-web: no.")
+    shown = await text(page, "#app")
+    assert [word for word in ("billing", "west", "No clusters yet") if word in shown] == []
 
 
 async def test_keyboard_navigation_with_hundreds_of_objects_and_100_clusters(
@@ -402,6 +480,7 @@ async def test_keyboard_navigation_with_hundreds_of_objects_and_100_clusters(
             await place(api, "shop", f"app-{number:03}", chosen)
 
     await asyncio.gather(*map(some, range(20)))
+    await report(api)
     await sign_in(page, federation.url)
     await page.until(LIVE)
     await page.until("document.getElementById('count').textContent === '300 objects'")
@@ -445,5 +524,6 @@ async def test_dashboard_follows_a_rollout(page: Page, federation: Endpoint, api
 
     halted = {"spec": {"rollout": {"phase": "Halted", "message": HOSTILE}}}
     await api.patch(PLACEMENTS, "web", halted, namespace="default", patch_type="merge")
-    await page.until("document.body.innerText.includes('The rollout of Deployment default/web is halted: <img')")
+    await report(api)
+    await shows(page, "#problems", "Deployment default/web: Halted: <img")
     assert await page.run("window.ran ?? 0") == 0

@@ -1,6 +1,7 @@
 // The cluster map: a tile for each cluster, grouped by region and part of the world.
 
 import { since } from "./ages.js";
+import { now } from "./clock.js";
 import { el, fill, foreign } from "./dom.js";
 import { bytes, round } from "./records.js";
 import { mapOf } from "./regions.js";
@@ -19,11 +20,11 @@ export class Board {
   }
 
   /** `paint(name)` returns the selection's highlight for a cluster ({label, spoken, tone} or null). Unset without a selection. */
-  show(clusters, tally, selected, paint, scoped) {
+  show(clusters, tally, selected, paint, { scoped, isWhole, isKnown }) {
     if (!clusters.length) {
       this.#shape = "";
       this.#tiles.clear();
-      return fill(this.root, el("p", { class: "empty" }, "No clusters yet. ", el("code", {}, "federate join"), " registers one."));
+      return fill(this.root, isWhole ? el("p", { class: "empty" }, "No clusters yet. ", el("code", {}, "federate join"), " registers one.") : null);
     }
     const map = mapOf(clusters);
     const shape = JSON.stringify(map.map(([part, regions]) => [part, regions.map(([region, all]) => [region, all.map((cluster) => cluster.name)])]));
@@ -32,7 +33,7 @@ export class Board {
     this.root.classList.toggle("dense", dense);
     for (const [, regions] of map) {
       for (const [, all] of regions) {
-        for (const cluster of all) this.#tile(cluster).show(cluster, tally.of(cluster.name), selected === cluster.name, paint, { scoped, dense });
+        for (const cluster of all) this.#tile(cluster).show(cluster, tally.of(cluster.name), selected === cluster.name, paint, { scoped, dense, isKnown });
       }
     }
     this.#summaries(map);
@@ -102,7 +103,7 @@ class Tile {
       el("span", { class: "body" }, this.word, this.facts, this.cpu.element, this.memory.element, this.objects));
   }
 
-  show(cluster, tally, selected, paint, { scoped, dense }) {
+  show(cluster, tally, selected, paint, { scoped, dense, isKnown }) {
     const health = HEALTH[cluster.health];
     const painted = paint?.(cluster.name);
     this.button.dataset.tone = health.tone;
@@ -112,8 +113,8 @@ class Tile {
     this.button.classList.toggle("lit", Boolean(painted));
     this.sign.textContent = health.sign;
     const findings = cluster.findings.map((finding) => (finding.type === "DeletionsWait" ? "deletions blocked" : finding.type));
-    const time = health.tone === "good" ? "" : since(cluster.since, Date.now());
-    this.word.textContent = [time ? `${health.label} ${time}` : health.label, cluster.cordoned ? "cordoned" : "", ...findings].filter(Boolean).join(", ");
+    const time = health.tone === "good" ? "" : since(cluster.since, now());
+    this.word.textContent = [[isKnown ? "" : "Last known:", health.label, time].filter(Boolean).join(" "), cluster.cordoned ? "cordoned" : "", ...findings].filter(Boolean).join(", ");
     this.badge.textContent = painted?.label ?? "";
     this.badge.dataset.tone = painted?.tone ?? "";
     const zones = cluster.zones.length ? many(cluster.zones.length, "zone") : "";

@@ -1,28 +1,27 @@
 // The details panel for the selected cluster, object or set of DNS records.
 
 import { ago, since } from "./ages.js";
+import { now as serverTime } from "./clock.js";
 import { el, foreign } from "./dom.js";
-import { bytes, round, stateNow } from "./records.js";
+import { bytes, round } from "./records.js";
 import { HEALTH, STATE, TURN, many } from "./words.js";
 
 const MAX_PODS = 50;
 
-export function stateMark(state, states = STATE) {
-  const { sign, tone, label } = states[state];
+function mark({ sign, tone, label }) {
   return el("span", { class: "mark", "data-tone": tone }, el("span", { "aria-hidden": "true" }, sign), ` ${label}`);
 }
 
-export function healthMark(health) {
-  const { sign, tone, label } = HEALTH[health];
-  return el("span", { class: "mark", "data-tone": tone }, el("span", { "aria-hidden": "true" }, sign), ` ${label}`);
-}
+const stateMark = (state, states = STATE) => mark(states[state]);
+const healthMark = (health) => mark(HEALTH[health]);
 
-export function clusterDetails(cluster, tally, { showObjects }) {
-  const now = Date.now();
-  const isReachable = cluster.phase !== "Unreachable";
+export function clusterDetails(cluster, tally, problems, { isKnown, showObjects, showProblems }) {
+  const now = serverTime();
+  const isReachable = isKnown && cluster.phase !== "Unreachable";
   const known = (value) => (isReachable ? value : `${value} when last reached`);
   return [
     heading("Cluster", cluster.name, healthMark(cluster.health)),
+    showProblems(problems),
     cluster.isolated ? el("p", { class: "note" }, "The federation appears to be cut off: nothing is evicted from this cluster, and its addresses stay in DNS.") : null,
     facts([
       ["Health", [el("span", { title: cluster.since }, `${HEALTH[cluster.health].label} ${since(cluster.since, now)}`), cluster.why && `: ${cluster.why}`]],
@@ -46,32 +45,31 @@ export function clusterDetails(cluster, tally, { showObjects }) {
   ];
 }
 
-/** `pods` is a list of Pod records, null while loading, or an error message. */
-export function objectDetails(placement, healthOf, pods, data, { showCluster }) {
-  const now = Date.now();
+/** `placement` is from `ObjectList.shown`. `pods` is a list of Pod records, null while loading, or an error message. */
+export function objectDetails(placement, pods, { healthOf, showCluster, showProblems }) {
+  const now = serverTime();
+  const { data } = placement;
   const cluster = (name) => el("button", { type: "button", class: "link", onclick: () => showCluster(name) }, foreign(name, 253));
   const health = (name) => (healthOf(name) ? healthMark(healthOf(name)) : "");
   const clusterRow = (name, said) => [cluster(name), health(name), ...said];
   return [
-    heading(placement.kind, placement.namespace ? `${placement.namespace}/${placement.name}` : placement.name, stateMark(stateNow(placement, now))),
+    heading(placement.kind, placement.namespace ? `${placement.namespace}/${placement.name}` : placement.name, mark(placement.mark)),
+    showProblems(placement.problems),
     facts([
       ["API", placement.apiVersion],
       ["Policy", placement.policy || "none: every ready cluster gets it"],
-      [placement.kind === "Job" ? "Completions" : "Replicas", placement.wanted === null ? "" : `${placement.ready ?? 0} of ${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}${placement.short ? `; not all Pods are ready ${since(placement.shortSince, now)}`.trimEnd() : ""}`],
+      [placement.kind === "Job" ? "Completions" : "Replicas", placement.wanted === null ? "" : `${placement.ready ?? "an unknown number"} of ${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}`],
       ["Data", data ? `${data.where}; ${data.backupTime ? `backed up ${ago(data.backupTime, now)}` : "no backup"}` : ""],
-      ["Down", data?.down ?? ""],
+      ["Operation", data?.operation ?? ""],
       ["Nodes not ready", data?.deadNodes.map((node) => `${node.name} ${since(node.since, now)}${node.claims.length ? `, with ${node.claims.join(", ")}` : ""}`).join("; ") ?? ""],
       ["Could fail over", data ? [data.answer, data.why].filter(Boolean).join(": ") : ""],
-      ["A failover", data?.prediction ?? ""],
-      ["Other reasons", data?.otherReasons ?? ""],
-      ["Needs attention", data?.findings ?? ""],
+      [data?.operation ? "This operation" : "The next failover", data?.prediction ?? ""],
+      ["Warnings", data?.warnings ?? ""],
       ["Warm standby", data?.standby ?? ""],
       ["Standby replicas", data?.replicas ?? ""],
       ["Drills", data?.drills ?? ""],
-      ["Loss", data?.loss ?? ""],
+      ["Possible loss", data?.loss ?? ""],
       ["Recovery time", data?.recovery ?? ""],
-      ["Next step", data?.command ?? ""],
-      ["Unmerged writes", data?.unmergedIn ? `may be in ${data.unmergedIn}` : ""],
       ["Rollout", placement.rollout ? `${placement.rollout.updated} of ${many(placement.rollout.clusters.length, "cluster")} updated; ${placement.rollout.message}` : ""],
       ["Unplaced", placement.unplaced ? `${many(placement.unplaced, "replica")} with no eligible cluster that has capacity` : ""],
       ["Error", placement.fault],
@@ -97,13 +95,15 @@ export function objectDetails(placement, healthOf, pods, data, { showCluster }) 
 }
 
 /** `effectivePolicy` is the {strategy, policy} description, or null while loading. */
-export function namesDetails(names, effectivePolicy, healthOf, { showCluster }) {
+export function namesDetails(names, effectivePolicy, problems, { healthOf, showCluster, showProblems }) {
+  const { kind, namespace, name } = names.owner;
   return [
-    heading("Service", `${names.namespace}/${names.name}`, names.stale ? tag("serving stale records", "warn") : null),
+    heading(kind, `${namespace}/${name}`, names.stale ? tag("serving stale records", "warn") : null),
+    showProblems(problems),
     facts([
+      ["Hosts", names.hosts.join(", ")],
       ["Strategy", effectivePolicy?.strategy],
       ["Policy", effectivePolicy?.policy],
-      ["Errors", names.faults.map((fault) => fault.message || fault.type).join("; ")],
     ]),
     names.records.map((record) => table(null, ["Target", "Cluster", "Health", "Weight", "Clients"], record.targets.map((target) => [
       foreign(target.value, 512),
@@ -146,8 +146,8 @@ function reasons(message, why) {
   return [message ? el("span", { class: "message" }, foreign(message)) : null, why ? el("span", { class: "hint" }, foreign(why)) : null];
 }
 
-function heading(kind, name, mark) {
-  return el("header", {}, el("h2", {}, el("span", { class: "hint" }, foreign(kind, 63)), " ", foreign(name, 512)), mark);
+function heading(kind, name, state) {
+  return el("header", {}, el("h2", {}, el("span", { class: "hint" }, foreign(kind, 63)), " ", foreign(name, 512)), state);
 }
 
 export function tag(text, tone) {

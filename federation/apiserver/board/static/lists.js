@@ -1,13 +1,23 @@
 // The two side lists: objects with their placement, and DNS names with their targets.
 
-import { byId, el, fill, foreign } from "./dom.js";
+import { now } from "./clock.js";
 import { dataNow } from "./data.js";
-import { Rows } from "./rows.js";
-import { MOVING, TROUBLE, isNotable, stateNow } from "./records.js";
-import { STATE, many, named } from "./words.js";
 import { tag } from "./details.js";
+import { byId, el, fill, foreign } from "./dom.js";
+import { spelled } from "./problem_view.js";
+import { TROUBLE, isNotable, withoutUnknown } from "./records.js";
+import { Rows } from "./rows.js";
+import { SIGNS, STATE, many, named } from "./words.js";
 
 const OBJECT_STATES = [["", "Any state"], ["attention", "Needs attention"], ...Object.keys(STATE).filter((state) => state !== "Gone").map((state) => [state, STATE[state].label])];
+
+const referenceOf = ({ kind, namespace, name }) => `${kind}/${namespace}/${name}`;
+
+/** Return the mark of the most urgent problem that needs attention, or null. */
+function markOf(problems) {
+  const worst = problems.find(({ tone }) => tone === "bad") ?? problems.find(({ tone }) => tone === "warn");
+  return worst ? { sign: SIGNS[worst.tone], tone: worst.tone, label: spelled(worst.reason) } : null;
+}
 
 class Filtered {
   #sorted = null;
@@ -55,7 +65,7 @@ export class ObjectList extends Filtered {
   label = "Objects";
   noun = "object";
   notable = new Map(); // placements that are changing or need attention
-  schedules = new Map(); // the placements of BackupSchedules that have data, by namespace and name
+  #keys = new Map(); // by the kind, the namespace and the name of the object
 
   open() {
     this.options([["workloads", "Applications"], ["", "All objects"]], OBJECT_STATES);
@@ -65,24 +75,35 @@ export class ObjectList extends Filtered {
   count_(placement, sign) {
     if (sign < 0) this.notable.delete(placement.key);
     else if (isNotable(placement)) this.notable.set(placement.key, placement);
-    if (!placement.data) return;
-    if (sign < 0) this.schedules.delete(`${placement.namespace}/${placement.name}`);
-    else this.schedules.set(`${placement.namespace}/${placement.name}`, placement);
+    if (sign < 0) this.#keys.delete(referenceOf(placement));
+    else this.#keys.set(referenceOf(placement), placement.key);
   }
 
-  /** Return the summary of the data that an object follows, or null. */
-  dataOf(placement) {
-    const schedule = this.schedules.get(`${placement.namespace}/${placement.schedule}`);
-    if (!schedule) return null;
-    const { data } = this.withState(schedule);
-    return dataNow(data, Date.now(), this.app.clusters.all.get(data.cluster));
+  /** Return the key of an object's placement, or undefined. */
+  keyOf(reference) {
+    return this.#keys.get(referenceOf(reference));
   }
 
-  /** Return a schedule's placement with the whole state as its data. What the placement has by itself is never Protected. */
-  withState(schedule) {
+  /** Return a placement as far as it is known now, with its `problems`, its `mark` and the summary of the `data` that it follows. */
+  shown(placement) {
+    const { problems: list, clusters } = this.app;
+    const schedule = { kind: "BackupSchedule", namespace: placement.namespace, name: placement.schedule };
+    const problems = [...new Set([...list.about(placement), ...(placement.schedule ? list.about(schedule) : [])])];
+    // A user who may not read Clusters learns of a lost one from the problems.
+    const isLost = (name) => clusters.all.get(name)?.phase === "Unreachable" || problems.some(({ causedBy }) => causedBy?.name === name);
+    const { isKnown } = list;
+    const current = withoutUnknown(placement, (name) => !isKnown || isLost(name));
+    const left = [...new Set(placement.tombstones.map((tombstone) => tombstone.cluster))];
+    const mark = markOf(problems) ?? { ...STATE[current.state], ...(current.state === "Moved" ? { label: `Moved from ${named(left, 1)}` } : {}) };
+    const data = this.#dataOf(this.app.object(this.keyOf(schedule)));
+    return { ...current, problems, mark, data: data && dataNow(data, now(), clusters.all.get(data.cluster), isKnown) };
+  }
+
+  /** Return the whole state of a schedule's data. What its placement has by itself has no verdict. */
+  #dataOf(schedule) {
+    if (!schedule?.data) return null;
     const parts = this.app.applications.all.get(schedule.data.application)?.parts ?? [];
-    const own = parts.find((part) => part.schedule === `${schedule.namespace}/${schedule.name}` && part.since === (schedule.data.since ?? ""));
-    return own ? { ...schedule, data: own.data } : schedule;
+    return parts.find((part) => part.schedule === `${schedule.namespace}/${schedule.name}` && part.since === (schedule.data.since ?? ""))?.data ?? schedule.data;
   }
 
   keys() {
@@ -92,27 +113,27 @@ export class ObjectList extends Filtered {
 
   fits(placement, kind, state) {
     if (kind === "workloads" && !placement.workload) return false;
-    if (state === "attention") return TROUBLE.has(placement.state) || MOVING.has(placement.state);
-    return !state || stateNow(placement, Date.now()) === state;
+    if (!state) return true;
+    const shown = this.shown(placement);
+    return state === "attention" ? TROUBLE.has(shown.state) || Boolean(markOf(shown.problems)) : shown.state === state;
   }
 
-  row(placement) {
-    const state = stateNow(placement, Date.now());
-    const { sign, tone, label } = STATE[state];
-    const data = this.dataOf(placement);
-    const left = [...new Set(placement.tombstones.map((tombstone) => tombstone.cluster))];
+  row(stored) {
+    const placement = this.shown(stored);
+    const { data, mark: { sign, tone, label } } = placement;
     const replicas = placement.wanted === null ? "" : `${placement.ready ?? "–"}/${placement.wanted} ${placement.kind === "Job" ? "done" : "ready"}`;
     return [
       el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, sign),
       el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(placement.name, 253)),
         el("span", { class: "hint" }, foreign(placement.kind, 63), placement.namespace ? [" in ", foreign(placement.namespace, 63)] : "")),
-      el("span", { class: "row-side" }, el("span", { "data-tone": tone }, state === "Moved" ? `Moved from ${named(left, 1)}` : label),
+      el("span", { class: "row-side" }, el("span", { "data-tone": tone }, label),
         data ? el("span", { class: "hint", "data-tone": data.tone }, foreign(`data ${data.where} · ${data.short}`, 100))
           : el("span", { class: "hint" }, [many(placement.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
     ];
   }
 
-  paint(placement) {
+  paint(stored) {
+    const placement = this.shown(stored);
     const marks = new Map();
     for (const tombstone of placement.tombstones) {
       const words = placement.copies.length ? ["moved away", "moved away from here"] : ["⌫", "is being deleted here"];
@@ -122,7 +143,7 @@ export class ObjectList extends Filtered {
     for (const copy of placement.copies) {
       const { sign, tone } = STATE[copy.state];
       const label = copy.wanted === null ? sign : `${copy.ready ?? "–"}/${copy.wanted}`;
-      const spoken = `${placement.name}: ${copy.state}${copy.wanted === null ? "" : `, ${copy.ready ?? 0} of ${copy.wanted} ready`}`;
+      const spoken = `${placement.name}: ${copy.state}${copy.wanted === null ? "" : `, ${copy.ready ?? "an unknown number"} of ${copy.wanted} ready`}`;
       marks.set(copy.name, { label, spoken, tone: copy.short ? "warn" : tone });
     }
     return (cluster) => marks.get(cluster) ?? null;
@@ -130,18 +151,18 @@ export class ObjectList extends Filtered {
 }
 
 export class NameList extends Filtered {
-  label = "DNS names of Services";
-  noun = "Service";
+  label = "Objects with DNS names";
+  noun = "object";
   count = 0;
   stale = 0;
 
   open() {
-    this.options([["", "All names"]], [["", "Any state"], ["stale", "Stale"], ["trouble", "Failing"]]);
+    this.options([["", "All names"]], [["", "Any state"], ["stale", "Stale"], ["attention", "Needs attention"]]);
     this.rows = new Rows(byId("lists"), (recordSet) => this.row(recordSet), (recordSet) => this.app.select("name", recordSet.key));
   }
 
   count_(names, sign) {
-    this.count += sign * new Set(names.records.map((record) => record.name)).size;
+    this.count += sign * names.hosts.length;
     if (names.stale) this.stale += sign;
   }
 
@@ -151,17 +172,19 @@ export class NameList extends Filtered {
 
   fits(recordSet, _kind, state) {
     if (state === "stale") return recordSet.stale;
-    return state !== "trouble" || recordSet.faults.length > 0;
+    return !state || Boolean(markOf(this.app.problems.about(recordSet.owner)));
   }
 
   row(recordSet) {
-    const tone = recordSet.faults.length ? "bad" : recordSet.stale || !recordSet.records.length ? "warn" : "good";
+    const { owner, hosts } = recordSet;
+    const problem = markOf(this.app.problems.about(owner));
+    const { sign, tone } = problem ?? (recordSet.stale || !recordSet.records.length ? { sign: "◷", tone: "warn" } : STATE[this.app.problems.isKnown ? "Applied" : "Unknown"]);
     const answers = recordSet.records.reduce((sum, record) => sum + record.targets.length, 0);
     return [
-      el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, { bad: "✕", warn: "◷", good: "✓" }[tone]),
-      el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(recordSet.records[0]?.name ?? recordSet.name, 253)),
-        el("span", { class: "hint" }, foreign(`${recordSet.namespace}/${recordSet.name}`))),
-      el("span", { class: "row-side" }, recordSet.stale ? tag("stale", "warn") : el("span", {}, many(recordSet.clusters.size, "cluster")),
+      el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, sign),
+      el("span", { class: "row-main" }, el("span", { class: "row-name", title: hosts.join("\n") }, foreign(hosts.join(", ") || owner.name)),
+        el("span", { class: "hint" }, foreign(`${owner.kind} ${owner.namespace}/${owner.name}`), hosts[1] ? ` · ${hosts.length} hosts` : "")),
+      el("span", { class: "row-side" }, problem ? el("span", { "data-tone": tone }, problem.label) : recordSet.stale ? tag("stale", "warn") : el("span", {}, many(recordSet.clusters.size, "cluster")),
         el("span", { class: "hint" }, many(answers, "target"))),
     ];
   }

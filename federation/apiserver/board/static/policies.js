@@ -1,4 +1,4 @@
-// Finds the DNS policy for a Service, mirroring federation/dns/policies.py. Pure.
+// Finds the DNS policy for a Service or a route, mirroring federation/dns/policies.py. Pure.
 
 import { compare } from "./regions.js";
 

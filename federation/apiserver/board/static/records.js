@@ -1,11 +1,12 @@
 // Reduces API objects to the few validated fields that the page uses. Pure.
 
+import { NAMED } from "./kinds.js";
+
 const PHASES = ["Ready", "Suspect", "Unreachable", "Pending", "Leaving"];
 const USUAL = new Set(["Ready", "Offline", "Isolated"]); // already covered by the health indicator
 const STATES = ["Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"];
 const ROLLOUTS = { Progressing: "RollingOut", Soaking: "RollingOut", AwaitingApproval: "AwaitingApproval", Paused: "Paused", Halted: "Halted", RolledBack: "RolledBack" };
 const TURNS = ["Updated", "Waiting", "Draining", "Stopping", "Updating", "Reverting"];
-const LATE = 180_000; // ms of unready Pods after which an application no longer counts as starting
 const WORKLOADS = new Set(["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "Job", "CronJob"]);
 
 /** Return `value` if it is one of `allowed`, otherwise `fallback`. */
@@ -29,6 +30,7 @@ export function clusterRecord(object) {
     currentCopies: status.currentCopies ?? {},
     why: text(ready.message),
     since: text(ready.lastTransitionTime),
+    outages: list(status.outages),
     version: text(status.kubernetesVersion),
     region: text(spec.region || status.region),
     provider: text(spec.provider),
@@ -89,19 +91,29 @@ export function placementRecord(object) {
   };
   record.wanted = sum(copies.map((memberCopy) => memberCopy.wanted));
   record.ready = sum(copies.map((memberCopy) => memberCopy.ready));
-  record.changed = record.conditions.map((entry) => entry.since).sort().at(-1) || record.written;
-  record.short = copies.some((memberCopy) => memberCopy.short);
-  // Empty if no status says when the Pods became unready, as that of a StatefulSet does not.
-  record.shortSince = copies.map((memberCopy) => memberCopy.shortSince).filter(Boolean).sort()[0] ?? "";
   record.state = stateOf(record);
   record.searched = [record.name, record.namespace, record.kind, ...record.clusters].join(" ").toLowerCase();
   return record;
 }
 
-/** Reduce a ProtectedApplication to the state of each BackupSchedule's data. */
+/** Return a placement without what the clusters last reported for which `isUnknown(name)` is true. */
+export function withoutUnknown(placement, isUnknown) {
+  if (!placement.copies.some((memberCopy) => isUnknown(memberCopy.name))) return placement;
+  const copies = placement.copies.map((memberCopy) => (isUnknown(memberCopy.name) ? { ...memberCopy, state: "Unknown", ready: null, short: false } : memberCopy));
+  const record = { ...placement, copies, ready: sum(copies.map((memberCopy) => memberCopy.ready)) };
+  return { ...record, state: stateOf(record) };
+}
+
+export function operationRecord({ metadata, spec, status = {} }) {
+  const subject = [spec.move?.namespace ?? metadata.namespace, spec.schedule].filter(Boolean).join("/");
+  return { key: `${metadata.namespace}/${metadata.name}`, type: text(spec.type), subject, from: status.from ?? spec.from, to: status.to ?? spec.to, start: text(status.startTime), end: text(status.completionTime), result: text(status.result), message: text(status.message) };
+}
+
+/** Reduce a ProtectedApplication to its verdict and the state of each BackupSchedule's data. */
 export function applicationRecord(object) {
+  const verdict = { state: text(object.status?.state), why: text(list(object.status?.conditions)[0]?.message) };
   const parts = list(object.status?.parts).map((part) => ({
-    schedule: `${part.namespace}/${part.schedule}`, since: text(part.since), data: { ...part.readings, ...part.facts },
+    schedule: `${part.namespace}/${part.schedule}`, since: text(part.since), data: { ...part.readings, ...part.facts, verdict },
   }));
   return { key: `${object.metadata.namespace}/${object.metadata.name}`, parts };
 }
@@ -127,14 +139,12 @@ function copy(kind, wanted, reported) {
 }
 
 function replicaCounts(kind, wanted, status, isKnown) {
-  if (kind === "HorizontalPodAutoscaler") return { wanted: null, ready: null, short: false, shortSince: "" };
+  if (kind === "HorizontalPodAutoscaler") return { wanted: null, ready: null, short: false };
   const replicas = wanted.replicas ?? wanted.scaled ?? status.desiredNumberScheduled ?? null;
   const there = status.readyReplicas ?? status.numberReady ?? (isKnown && replicas !== null ? 0 : null);
   // Surge replicas run temporarily during a move, so cap the count at the desired number.
   const ready = there === null || replicas === null ? there : Math.min(there, replicas);
-  const short = replicas !== null && ready !== null && ready < replicas;
-  const down = list(status.conditions).find((entry) => entry.type === "Available" && entry.status === "False");
-  return { wanted: replicas, ready, short, shortSince: short ? text(down?.lastTransitionTime) : "" };
+  return { wanted: replicas, ready, short: replicas !== null && ready !== null && ready < replicas };
 }
 
 /** Return a Job's counts. It is short while active Pods are unready, regardless of its completions. */
@@ -143,7 +153,7 @@ function jobCounts(wanted, status) {
   const ended = Boolean(end);
   const broken = end?.type === "Failed" ? { state: "Failed", message: text(end.message) } : {};
   const short = !ended && number(status.active) > number(status.ready);
-  return { wanted: wanted.completions ?? 1, ready: number(status.succeeded), short, shortSince: short ? text(status.startTime) : "", ended, ...broken };
+  return { wanted: wanted.completions ?? 1, ready: number(status.succeeded), short, ended, ...broken };
 }
 
 function reportedState(reported) {
@@ -159,19 +169,14 @@ function stateOf(record) {
   if (["Halted", "RolledBack"].includes(record.rollout?.state)) return record.rollout.state;
   if (record.evicting.length) return "Moving";
   if (record.unplaced > 0) return "Unplaced";
+  if (states.has("Unknown")) return "Unknown";
   if (states.has("Pending") || states.has("Gone") || states.has("Deleting")) return "Pending";
   if (record.suspended) return "Suspended";
   if (record.rollout) return record.rollout.state;
-  if (record.short) return "Starting";
+  if (record.copies.some((memberCopy) => memberCopy.short)) return "Starting";
   if (record.kind === "Job" && record.copies.some((memberCopy) => !memberCopy.ended)) return "Running";
   if (record.tombstones.length) return "Moved";
   return record.copies.length ? "Applied" : "Nowhere";
-}
-
-/** Return the current state, which is NotReady if the object has been starting for minutes. */
-export function stateNow(record, now) {
-  const isLate = record.short && now - Date.parse(record.shortSince || record.changed) > LATE;
-  return ["Starting", "RollingOut", "Paused"].includes(record.state) && isLate ? "NotReady" : record.state;
 }
 
 /** Return when an object's spec, rather than its status, was last written. */
@@ -202,21 +207,22 @@ export function namesRecord(object) {
     })),
   }));
   const conditions = list(object.status?.conditions).map(condition);
+  const clusterProblems = list(object.status?.clusterProblems).map((entry) => [entry.name, entry.cluster, entry.message].map(text));
+  const hosts = [...new Set([...records.map((record) => record.name), ...clusterProblems.map(([host]) => host)])];
+  const { namespace, name } = object.metadata;
+  const [kind, { suffix }] = Object.entries(NAMED).find(([, each]) => name.endsWith(each.suffix));
   return {
-    key: `${object.metadata.namespace}/${object.metadata.name}`,
-    namespace: object.metadata.namespace,
-    name: object.metadata.name,
+    key: `${namespace}/${name}`,
+    owner: { kind, namespace, name: name.slice(0, name.length - suffix.length) },
+    hosts,
     version: text(object.metadata.resourceVersion),
     written: written(object),
     records,
     stale: records.some((record) => record.stale),
-    faults: conditions.filter((entry) => entry.status === "False"),
-    clusterProblems: list(object.status?.clusterProblems).map((entry) => [entry.name, entry.cluster, entry.message].map(text)),
+    clusterProblems,
     conditions,
     clusters: new Set(records.flatMap((record) => record.targets.map((target) => target.cluster)).filter(Boolean)),
-    searched: [object.metadata.namespace, object.metadata.name, ...records.flatMap(
-      (record) => [record.name, ...record.targets.flatMap((target) => [target.value, target.cluster])],
-    )].join(" ").toLowerCase(),
+    searched: [namespace, name, ...hosts, ...records.flatMap((record) => record.targets.flatMap((target) => [target.value, target.cluster]))].join(" ").toLowerCase(),
   };
 }
 

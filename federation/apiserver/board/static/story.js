@@ -12,17 +12,26 @@ const CLUSTER = {
 };
 
 /** Return the event for a cluster's last health transition. */
-export function healthOf({ name, health, since }) {
+function healthOf({ name, health, since }) {
   const [tone, words] = CLUSTER[health] ?? ["quiet", "has not been probed yet"];
   return { type: "cluster", key: name, time: since, tone, text: `Cluster ${name} ${words}` };
 }
 
+function ofOperation({ type, subject, from, to, start, end, result, message }) {
+  const what = [`${type} of ${subject}`, from && `from ${from}`, to && `to ${to}`].filter(Boolean).join(" ");
+  const outcome = [`${what}: ${result}`, message].filter(Boolean).join(": ");
+  return [{ time: start, tone: "warn", text: `${what} began` }, { time: end, tone: result === "Succeeded" ? "good" : "bad", text: outcome }];
+}
+
 /** Return [{time, tone, text, type, key}, …], newest first. `seen` has events that only this page observed. */
-export function story(clusters, placements, names, seen, now) {
+export function story({ clusters, placements, names, operations, seen }, now) {
   const from = new Date(now - HOUR).toISOString();
-  const entries = [...seen];
+  const entries = [...seen, ...operations.flatMap(ofOperation)];
   for (const cluster of clusters) {
     entries.push(healthOf(cluster));
+    for (const { startTime, endTime } of cluster.outages) {
+      entries.push(healthOf({ ...cluster, health: "Unreachable", since: startTime }), healthOf({ ...cluster, health: "Ready", since: endTime }));
+    }
     for (const finding of cluster.findings) entries.push({ type: "cluster", key: cluster.name, time: finding.since, tone: "warn", text: `Cluster ${cluster.name}: ${finding.message || finding.type}` });
   }
   const sorts = new Map();
@@ -57,5 +66,5 @@ export function story(clusters, placements, names, seen, now) {
 }
 
 function called(subject, type) {
-  return type === "name" ? `the name of Service ${subject.namespace}/${subject.name}` : `${subject.kind} ${subject.namespace ? `${subject.namespace}/` : ""}${subject.name}`;
+  return type === "name" ? `the name of ${subject.owner.kind} ${subject.owner.namespace}/${subject.owner.name}` : `${subject.kind} ${subject.namespace ? `${subject.namespace}/` : ""}${subject.name}`;
 }

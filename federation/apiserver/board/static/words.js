@@ -14,7 +14,7 @@ export const STATE = {
   Running: { sign: "▸", tone: "good", label: "Running" },
   Moved: { sign: "✓", tone: "good", label: "Moved" },
   Starting: { sign: "◔", tone: "warn", label: "Starting" },
-  NotReady: { sign: "✕", tone: "bad", label: "Not ready" },
+  Unknown: { sign: "?", tone: "quiet", label: "Unknown" },
   Pending: { sign: "…", tone: "warn", label: "Pending" },
   Moving: { sign: "⇢", tone: "warn", label: "Moving" },
   Deleting: { sign: "⌫", tone: "warn", label: "Deleting" },
@@ -40,6 +40,9 @@ export const TURN = {
   Updating: { sign: "↻", tone: "warn", label: "Updating" },
   Reverting: { sign: "↶", tone: "warn", label: "Reverting" },
 };
+
+/** The sign of a problem, by its tone. */
+export const SIGNS = { bad: "✕", warn: "!" };
 
 export function many(count, singular, more = `${singular}s`) {
   return `${count.toLocaleString("en")} ${count === 1 ? singular : more}`;
