@@ -27,7 +27,6 @@ MAX_AGE = 120.0
 MAX_TEXT, MAX_FIXES_TEXT = 400, 2000
 STOPPED_REASON, INCOMPLETE_REASON = "MaintenanceStopped", "MaintenanceIncomplete"
 FIXES_REASON, JOBS_REASON, PODS_REASON = "SecurityFixesMissing", "JobsInterrupted", "PodsEnded"
-REASONS = (STOPPED_REASON, INCOMPLETE_REASON, FIXES_REASON, JOBS_REASON, PODS_REASON)
 RESUME = f"kubectl -n {NAMESPACE} annotate configmap {NAME} {STOPPED}-"
 
 _Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT)]

@@ -836,7 +836,7 @@ STATE_ARCHIVE:
   - .name str
   - .revision int
 TEMPLATES:
-  format: 3
+  format: 4
   fields:
   - .files.* str
   - .variables.hanse_addons str
@@ -859,12 +859,13 @@ TEMPLATES:
   - .variables.hanse_cluster.etcd_settings.auto_defragment str
   - .variables.hanse_cluster.etcd_settings.election_timeout str
   - .variables.hanse_cluster.etcd_settings.heartbeat_interval str
-  - .variables.hanse_cluster.etcd_settings.offsite str
   - .variables.hanse_cluster.etcd_settings.quota_bytes str
+  - .variables.hanse_cluster.etcd_settings.snapshot_interval str
   - .variables.hanse_cluster.etcd_settings.snapshots_kept str
   - .variables.hanse_cluster.has_forwarded_ports str
   - .variables.hanse_cluster.hosts_without_node str
   - .variables.hanse_cluster.logs_to str
+  - .variables.hanse_cluster.masters str
   - .variables.hanse_cluster.monitoring str
   - .variables.hanse_cluster.monitoring.alertmanagers str
   - .variables.hanse_cluster.monitoring.memory_megabytes str

@@ -2,12 +2,14 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 
 import msgspec
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.clock import monotonic
 from cluster.host_reports.records import HOST_REPORT, REPORT_SECONDS, HostReport
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import ApiError
@@ -15,6 +17,10 @@ from cluster.machinery.status_errors import ApiError
 log = logging.getLogger(__name__)
 
 SURVEY_TIMEOUT = 30.0  # seconds
+EAGER_SECONDS = 3.0
+"""The interval while a service is down, so that its problem ends soon after the repair."""
+UNLOCK_SECONDS = 30.0
+"""How long the host is reported as locked after a command. Until then, reports on etcd may still show its restarts."""
 
 
 async def keep_host_report(client: ApiClient, node: Callable[[], Object], survey: Callable[[], HostReport]) -> None:
@@ -23,12 +29,15 @@ async def keep_host_report(client: ApiClient, node: Callable[[], Object], survey
 
     A disk that hangs blocks the survey's thread, so the next survey starts only when that has ended.
     """
+    locked_until = -math.inf
     while True:
         running = asyncio.ensure_future(asyncio.to_thread(survey))
         while not (await asyncio.wait([running], timeout=SURVEY_TIMEOUT))[0]:
             await _publish(client, node(), HostReport(error="a disk does not respond"))
-        await _publish(client, node(), running.result())
-        await asyncio.sleep(REPORT_SECONDS)
+        if (report := running.result()).is_locked:
+            locked_until = monotonic() + UNLOCK_SECONDS
+        await _publish(client, node(), msgspec.structs.replace(report, is_locked=monotonic() < locked_until))
+        await asyncio.sleep(EAGER_SECONDS if report.units else REPORT_SECONDS)
 
 
 async def _publish(client: ApiClient, node: Object, report: HostReport) -> None:

@@ -49,7 +49,7 @@ def _find(observed: Observed) -> Iterator[Problem]:
             about=ETCD,
             cause="NoRecentSnapshot",
             remedy="`journalctl -u etcd-snapshot` on etcd's hosts has the log. Check their free space.",
-            delay=_interval(snapshots),
+            grace=_interval(snapshots),
         )
     if _is_overdue(observed, uploads := [report.offsite for report in current if report.offsite]):
         yield _offsite_problem(observed, uploads)
@@ -97,7 +97,7 @@ def _offsite_problem(observed: Observed, uploads: Sequence[Copies]) -> Problem:
         about=Ref("Component", name="etcd-offsite"),
         cause="UploadFailed" if error else "NoRecentSnapshot",
         remedy="The command takes a snapshot and uploads it, or says why that fails.",
-        delay=60 if error else _interval(uploads),
+        grace=60 if error else _interval(uploads),
     )
 
 

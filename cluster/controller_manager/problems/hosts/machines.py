@@ -20,6 +20,8 @@ from cluster.wording import printable
 SCHEDULER = Ref("Component", name="kube-scheduler")
 MAX_SKEW = 60.0  # seconds
 NOT_RESPONDING = "NotResponding"
+_TASK_SECONDS = 7200.0
+"""Each task runs again within this time, so a single failure is not sent."""
 _ON_THE_WAY_TO_PODS = ("kube-proxy", "cluster-dns", "ingress-haproxy")
 """Without these, requests fail although the Pods are ready."""
 _UNIT_STATES = {
@@ -61,7 +63,7 @@ def service_problem(observed: Observed, name: str, unit: str, cause: str, detail
         caused_by=caused_by or (SCHEDULER if unit == SCHEDULER.name else None),
         remedy=printable(f"{log} Its timer tries again." if is_task else f"{REPAIRS} {log}"),
         grace=45 if cause == UnitState.RESTARTING else 15,
-        delay=1800 if is_task else 60,
+        delay=_TASK_SECONDS if is_task else 60,
     )
     return planned.unless_changing(observed, problem)
 

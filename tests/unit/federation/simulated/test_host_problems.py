@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 
-from cluster.api.resources import LEASES, NODE_LEASE_NAMESPACE, NODES
+from cluster.api.resources import LEASES, NODE_LEASE_NAMESPACE, NODES, SECRETS
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.controller_manager.problems.controller import ProblemController
@@ -11,9 +11,9 @@ from cluster.host_reports.records import HostReport, UnitFault, UnitState
 from cluster.kubelet.node.host_report import keep_host_report
 from cluster.machinery.timestamps import format_micro_time
 from cluster.notifications.listing import read_problems
+from cluster.notifications.receivers import NAME
 from tests.fakes.notification_receiver import serving
 from tests.federations.simulated.stack import background, real_member
-from tests.unit.federation.simulated.test_problem_list import add_receivers
 
 
 class Host:
@@ -44,7 +44,8 @@ async def leading(api):
 async def test_a_stopped_service_and_a_silent_node_are_sent_and_resolved(stack):
     others = "*,-notification-controller,-node-lifecycle-controller"
     async with serving() as listener, real_member(hollow_nodes=0, controllers=others) as api:
-        await add_receivers(api, webhook=f"{listener.url}/hook")
+        receivers = {"metadata": {"name": NAME}, "stringData": {"webhook": f"{listener.url}/hook"}}
+        await api.create(SECRETS, receivers, namespace="kube-system")
         host = Host(api)
         await api.create(NODES, host.node)
         await api.create(LEASES, {"metadata": {"name": "a"}, "spec": {}}, namespace=NODE_LEASE_NAMESPACE)
@@ -53,7 +54,11 @@ async def test_a_stopped_service_and_a_silent_node_are_sent_and_resolved(stack):
             written = host.node["metadata"]["resourceVersion"]
             await asyncio.sleep(60)
             assert (host.node["metadata"]["resourceVersion"], listener.told()) == (written, [])
+            host.report = HostReport({"cluster-dns": UnitFault(UnitState.STOPPED)}, is_locked=True)
+            await asyncio.sleep(200)
             host.report = HostReport({"cluster-dns": UnitFault(UnitState.STOPPED)})
+            await asyncio.sleep(20)
+            assert listener.told() == [], "a command has only just ended"
             await asyncio.sleep(90)
             host.report = HostReport()
             await asyncio.sleep(90)
