@@ -21,7 +21,8 @@ class Ref(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str = ""
 
     def __str__(self) -> str:
-        return f"{self.kind} {f'{self.namespace}/' if self.namespace else ''}{self.name}".rstrip()
+        prefix = f"{self.namespace}/" if self.namespace and self.kind != "Namespace" else ""
+        return f"{self.kind} {prefix}{self.name}".rstrip()
 
 
 class Problem(msgspec.Struct, frozen=True, omit_defaults=True):

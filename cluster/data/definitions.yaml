@@ -362,8 +362,8 @@ spec:
               phase: {type: string, enum: [Running, Completed, Failed], description: A failed restore is retried.}
               reason:
                 type: string
-                description: NoBackup, Ambiguous, Outdated, Damaged, MissingStorageClass, ClaimInUse, ExistingData, Busy
-                  or Error.
+                description: NoBackup, Ambiguous, Outdated, Damaged, MissingStorageClass, ClaimInUse, ExistingData, Busy,
+                  WrongPassword, RepositoryUnavailable or Error.
               message: {type: string, description: The error or the warnings.}
               backup:
                 type: object

@@ -12,6 +12,9 @@ class Reason(StrEnum):
     AMBIGUOUS = "Ambiguous"
     OUTDATED = "Outdated"
     DAMAGED = "Damaged"
+    WRONG_PASSWORD = "WrongPassword"  # noqa: S105
+    UNAVAILABLE = "RepositoryUnavailable"
+    """Its server does not respond, or keeps rejecting the requests."""
     MISSING_STORAGE_CLASS = "MissingStorageClass"
     CLAIM_IN_USE = "ClaimInUse"
     EXISTING_DATA = "ExistingData"

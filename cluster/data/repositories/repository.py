@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cluster.data.errors import BackupError
+from cluster.data.errors import BackupError, Reason
 from cluster.machinery.names import dns_label, dns_subdomain
 from cluster.machinery.objects import Object, key_of, name_of
 from cluster.net.buckets import region_of
@@ -96,6 +96,7 @@ class Repository:
             f"the password of the repository {self.location} is wrong",
             f"Set {source} to the password that the repository was created with. If that is lost, its backups cannot "
             "be read: use another URL for new ones.",
+            Reason.WRONG_PASSWORD,
         )
 
     @property

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import datetime as dt
+import itertools
 from collections.abc import Iterable, Sequence
 
 from cluster.api.problems.kinds import ACKNOWLEDGED
@@ -23,10 +24,10 @@ from provisioner.state import ClusterHome
 
 _FIRST_VERSION = "0.7.0"
 _SETTLE = dt.timedelta(seconds=45)
-"""For this long after a command, the list may be older than its changes. A new leader needs most of that."""
+"""For this long after a command, the list may be older than its changes. A new leader or a host's report needs that."""
 _NOTICE = dt.timedelta(seconds=3)
 """A check that is this much later than a change has seen its effects."""
-_POLL_SECONDS = 0.5
+_POLL_SECONDS, _QUIET_POLLS = 0.5, 6
 
 
 def version_without_list(hosts: Iterable[HostStatus]) -> str:
@@ -46,24 +47,35 @@ async def read_list(run: Run, seconds: float, *, may_wait: bool) -> ProblemList:
     deadline = monotonic() + (_SETTLE - age).total_seconds()
     try:
         async with admin_client(run) as client:
-            while True:
+            for attempt in itertools.count():
                 async with asyncio.timeout(seconds):
                     found = await read_problems(client)
-                if changed is None or monotonic() >= deadline or not may_be_outdated(found, changed):
-                    return found
+                if changed is None or monotonic() >= deadline or not may_be_outdated(found, changed, run.home.name):
+                    break
+                if attempt == _QUIET_POLLS:
+                    run.progress.line("Waiting for the cluster to check itself after the last command.")
                 await asyncio.sleep(_POLL_SECONDS)
     except (ApiError, OSError) as error:
         return ProblemList([], f"Unknown: the problems cannot be read: {str(error) or 'no response'}.")
+    return found
 
 
-def may_be_outdated(found: ProblemList, changed: dt.datetime) -> bool:
+def may_be_outdated(found: ProblemList, changed: dt.datetime, cluster: str) -> bool:
     """Return whether the list is unknown, or has something that the last command may have repaired. Pure."""
-    suspects = (
+    if found.unknown or found.time is None:
+        return True
+    problems = [each for each in found.problems if not each.acknowledged and each.severity is not Severity.INFO]
+    # Hosts report their services and etcd members at intervals, so a recent check can still have an old report.
+    if any(
+        each.command in (f"provision cluster {cluster}", f"provision status {cluster}")
+        for each in problems
+        if each.about
+    ):
+        return True
+    return found.time < changed + _NOTICE and any(
         each.severity is Severity.CRITICAL or (each.command.startswith("provision ") and not is_namespaced(each))
-        for each in found.problems
-        if not each.acknowledged
+        for each in problems
     )
-    return bool(found.unknown) or found.time is None or (found.time < changed + _NOTICE and any(suspects))
 
 
 def _last_change(home: ClusterHome) -> dt.datetime | None:

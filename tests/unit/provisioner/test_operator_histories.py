@@ -506,8 +506,8 @@ SAFEGUARDS = {
     "a restore installs the keys of its snapshot": (
         [Step("rotate_secret_key"), Step("restore")],
         lambda: replaced("provisioner.phases.encryption_keys:retired_names", lambda pki: []),
-        BadAdviceError,  # the status notices that the Secrets cannot be read, and nothing repairs that
-        "not healthy",
+        LostError,
+        "the Secrets cannot be read",
     ),
     "the clocks are compared before a change is recorded": (
         [Step("add_masters", Fault.OPERATOR_CLOCK)],

@@ -118,10 +118,11 @@ def test_stored_acknowledgments_keep_their_effect_except_on_a_critical_problem(
 def test_only_a_list_that_may_lag_behind_a_repair_is_awaited() -> None:
     later = NOW + dt.timedelta(seconds=10)
 
-    assert may_be_outdated(ProblemList([], "Unknown: not yet."), NOW)
-    assert may_be_outdated(ProblemList([NODE], "", NOW), NOW)
-    assert not may_be_outdated(ProblemList([NODE], "", later), NOW)
-    assert not may_be_outdated(ProblemList([NO_BACKUP], "", NOW), NOW)
+    assert may_be_outdated(ProblemList([], "Unknown: not yet."), NOW, "c")
+    assert may_be_outdated(ProblemList([NODE], "", later), NOW, "c")
+    assert may_be_outdated(ProblemList([DOWN], "", NOW), NOW, "c")
+    assert not may_be_outdated(ProblemList([DOWN], "", later), NOW, "c")
+    assert not may_be_outdated(ProblemList([NO_BACKUP], "", NOW), NOW, "c")
 
 
 def test_a_cluster_has_no_list_until_all_masters_are_upgraded() -> None:

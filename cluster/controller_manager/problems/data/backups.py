@@ -3,6 +3,8 @@
 import math
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from cluster.api.problems.records import ref_of
 from cluster.api.resources import SECRETS
 from cluster.controller_manager.problems.data.claims import describe_command
@@ -23,6 +25,17 @@ _RETRY_SECONDS = 300.0
 _DECISION_SECONDS = 6 * 3600.0
 """What a person has just set up or chosen is sent only if it is then forgotten."""
 _RESUME = '{"spec":{"suspend":false}}'
+_DOUBTS = {
+    schedules.INSTANT: (
+        "ReadInPlace",
+        "For a database, convert the claim with `provision nodes move-volume --storage-class instant`, or set "
+        "spec.consistency to Stopped. For independent files, set it to Live.",
+    ),
+    schedules.HOOKS_RUN: ("HookNotRun", ""),
+    schedules.COMPLETE: ("ObjectsUnread", "Repair that API, or delete its APIService or CRD."),
+    schedules.READY: ("LeftOut", ""),
+}
+"""The cause and the remedy for each condition that casts doubt on a backup."""
 
 
 def _find(observed: Observed) -> Iterator[Problem]:
@@ -77,7 +90,8 @@ def _choices(observed: Observed, schedule: Object) -> Iterator[Problem]:
         yield choice("BackupSuspended", "", "is suspended", remedy, resume)
     if doubts := _doubts(schedule):
         text = f"may not restore the application: {' '.join(doubts.values())}"
-        yield choice("BackupMayNotRestore", next(iter(doubts)), text)
+        cause, remedy = _DOUBTS[next(iter(doubts))]
+        yield replace(choice("BackupMayNotRestore", "", text, remedy), cause=cause)
     if why := schedules.why_destructible(schedule):
         remedy = "Set up the bucket and its keys as docs/operate/protect-backups.md describes."
         yield choice("BackupsDestructible", schedules.VERSIONS_PROTECTED, f"is not protected: {why}", remedy)

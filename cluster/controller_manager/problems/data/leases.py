@@ -8,7 +8,7 @@ from cluster.api.storage.replicas import is_replicated
 from cluster.controller_manager.problems.data.claims import KINDS, bound_claims, if_down
 from cluster.controller_manager.problems.observed import Check, Observed
 from cluster.data.leases import fences
-from cluster.machinery.objects import Object, is_being_deleted, key_of
+from cluster.machinery.objects import Object, annotations_of, is_being_deleted, key_of
 from cluster.problems import Problem, Severity
 from cluster.wording import printable
 
@@ -26,18 +26,20 @@ def _find(observed: Observed) -> Iterator[Problem]:
     """Only the Pods of replicated claims and of a federation's fences need a lease."""
     federated = fences.fences_in(observed.get(CONFIG_MAPS, fences.NAME, fences.NAMESPACE)).values()
     replicated = {key_of(claim).namespace for claim, volume in observed.shared(bound_claims) if is_replicated(volume)}
+    paused = "".join(annotations_of(node).get(fences.PAUSED, "") for node in observed.all(NODES))
     for namespace in sorted({fence.namespace for fence in federated} | replicated):
         for pod in observed.all(PODS, namespace):
-            if (node := observed.get(NODES, pod["spec"].get("nodeName") or "")) is None or is_being_deleted(pod):
+            why = next(_refusals(pod), "")
+            if not (why or pod["metadata"]["uid"] in paused) or is_being_deleted(pod):
                 continue
-            # A node that has paused a Pod does not report which of two leases has ended. A federation's needs a person.
-            if fences.is_paused_on(node, pod):
+            node = observed.get(NODES, pod["spec"].get("nodeName") or "")
+            if node is not None and fences.is_paused_on(node, pod):
+                # The node does not report which of two leases has ended, and a federation's needs a person.
                 is_federated = any(fence.covers(pod) for fence in federated)
                 yield _problem(observed, pod, node, "is paused: its node has lost the lease", is_federated)
-            elif why := next(_refusals(pod), ""):
-                yield _problem(
-                    observed, pod, node, f"is fenced: {why}", fences.NAME in why or namespace not in replicated
-                )
+            elif node is not None and why:
+                is_federated = fences.NAME in why or namespace not in replicated
+                yield _problem(observed, pod, node, f"is fenced: {why}", is_federated)
 
 
 def _refusals(pod: Object) -> Iterator[str]:

@@ -188,7 +188,7 @@ class Restic:
             raise self._unusable(error.strerror or str(error)) from error
 
     def _unusable(self, why: str) -> BackupError:
-        return BackupError(f"cannot use the repository {self.repository.location}: {why}")
+        return BackupError(f"cannot use the repository {self.repository.location}: {why}", reason=Reason.UNAVAILABLE)
 
     def _failure(self, verb: str, result: Result) -> BackupError:
         location = self.repository.location

@@ -49,11 +49,11 @@ async def test_nothing_is_confirmed_with_hooks_or_stops(tmp_path, spec):
         assert east.status["lastBackup"]["sequence"] == 3
 
 
-@pytest.mark.parametrize("fault", ["is_down", "is_read_only"])
-async def test_a_confirmation_needs_a_working_bucket(tmp_path, fault):
+@pytest.mark.parametrize(("fault", "reason"), [("is_down", "RepositoryUnavailable"), ("is_read_only", "Error")])
+async def test_a_confirmation_needs_a_working_bucket(tmp_path, fault, reason):
     async with idle_site(tmp_path) as (bucket, east):
         await east.backups()
         last = east.status["lastBackup"]
         setattr(bucket, fault, True)
         await east.backups()
-        assert (east.reason("Ready"), east.status["lastBackup"]) == ("Error", last)
+        assert (east.reason("Ready"), east.status["lastBackup"]) == (reason, last)
