@@ -1,14 +1,13 @@
 """The conditions of CertificateIssuers and ManagedCertificates. Pure."""
 
 from cluster.acme.tls_secrets import time_text
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 
 MAX_MESSAGE = 1024
 
 
 def condition_in(obj: Object | None, name: str) -> Object:
-    conditions = ((obj or {}).get("status") or {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition["type"] == name), {})
+    return condition_of(obj or {}, name)
 
 
 def next_condition(obj: Object | None, name: str, is_true: bool, reason: str, message: str, now: float) -> Object:

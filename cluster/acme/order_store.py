@@ -11,7 +11,7 @@ from cluster.acme.orders import Order, Progress
 from cluster.acme.tls_secrets import encoded, entry_of
 from cluster.api.resources import SECRETS
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import NotFound
 
@@ -27,10 +27,7 @@ def short_hash(text: str) -> str:
 
 
 async def read_secret(client: ApiClient, key: Key) -> Object | None:
-    try:
-        return await client.get(SECRETS, key.name, namespace=key.namespace)
-    except NotFound:
-        return None
+    return await get_or_none(client, SECRETS, key.name, key.namespace)
 
 
 async def write_secret(client: ApiClient, secret: Object) -> Object:

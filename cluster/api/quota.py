@@ -7,6 +7,7 @@ Source: kubernetes, pkg/quota/v1/evaluator/core.
 import datetime
 from collections.abc import Iterable, Mapping
 
+from cluster.api.pod_totals import add, containers_total, raise_to
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time
@@ -107,41 +108,16 @@ def pod_amounts(spec: Object, kind: str) -> Usage:
     where it needs more than that sum. The runtime overhead is added.
     """
     of_pod = (spec.get("resources") or {}).get(kind) or {}
-    total: Usage = {}
-    sidecars: Usage = {}
-    peak: Usage = {}
-    for container in spec.get("containers") or ():
-        _add(total, _amounts(container, kind))
-    for container in spec.get("initContainers") or ():
-        amounts = _amounts(container, kind)
-        if container.get("restartPolicy") == "Always":
-            _add(total, amounts)
-            _add(sidecars, amounts)
-            amounts = {}
-        at_this_time = dict(sidecars)
-        _add(at_this_time, amounts)
-        _raise_to(peak, at_this_time)
-    _raise_to(total, peak)
+    total = containers_total(spec, lambda container: _amounts(container, kind))
     total.update({name: Quantity.parse(text) for name, text in of_pod.items()})
     overhead = {name: Quantity.parse(text) for name, text in (spec.get("overhead") or {}).items()}
-    _add(total, {n: a for n, a in overhead.items() if kind == "requests" or n in total})
+    add(total, {n: a for n, a in overhead.items() if kind == "requests" or n in total})
     return total
 
 
 def _amounts(container: Object, kind: str) -> Usage:
     quantities = (container.get("resources") or {}).get(kind) or {}
     return {name: Quantity.parse(text) for name, text in quantities.items()}
-
-
-def _add(total: Usage, amounts: Usage) -> None:
-    for name, amount in amounts.items():
-        total[name] = total[name] + amount if name in total else amount
-
-
-def _raise_to(total: Usage, amounts: Usage) -> None:
-    for name, amount in amounts.items():
-        if name not in total or total[name] < amount:
-            total[name] = amount
 
 
 def _claim_usage(claim: Object) -> Usage:
@@ -171,8 +147,8 @@ def _device_usage(claim: Object) -> Usage:
                 str(alternative.get("allocationMode")), 0
             )
             if alternative.get("deviceClassName"):
-                _raise_to(most, {f"{alternative['deviceClassName']}{DEVICE_CLASS_SUFFIX}": Quantity.parse(str(count))})
-        _add(usage, most)
+                raise_to(most, {f"{alternative['deviceClassName']}{DEVICE_CLASS_SUFFIX}": Quantity.parse(str(count))})
+        add(usage, most)
     return usage
 
 

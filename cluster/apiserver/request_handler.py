@@ -1,7 +1,6 @@
 """The request pipeline: routing, authentication, authorization, flow control and dispatch to the verb."""
 
 import asyncio
-import logging
 import time
 from dataclasses import replace
 from typing import Protocol
@@ -27,8 +26,6 @@ from cluster.apiserver.subresources.dispatch import Subresources
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.decode import BODY_LIMIT, too_large
 from cluster.machinery.status_errors import ApiError, BadRequest, method_not_allowed
-
-log = logging.getLogger(__name__)
 
 _LONG_RUNNING = frozenset({"log", "exec", "attach", "portforward", "proxy", "tunnel"})
 _READS = frozenset({"get", "list", "watch"})

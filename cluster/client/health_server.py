@@ -31,9 +31,6 @@ async def deny_all(_request: web.BaseRequest) -> bool:
     return False
 
 
-nobody = deny_all  # alias for the released name
-
-
 class HealthServer:
     """
     Responds with `ok` while all checks pass.

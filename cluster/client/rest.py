@@ -18,7 +18,7 @@ from cluster.api.resources import Resource
 from cluster.client.caching.trimming import check_whole
 from cluster.client.server_pool import DISCONNECTED, ServerPool
 from cluster.machinery.objects import Object, key_of
-from cluster.machinery.status_errors import BadRequest, NotFound, ServiceUnavailable, from_status
+from cluster.machinery.status_errors import BadRequest, Conflict, NotFound, ServiceUnavailable, from_status
 from cluster.net.connection_errors import ResponseTooLarge
 from cluster.net.streams import read_body
 
@@ -219,6 +219,19 @@ async def get_or_none(client: ApiClient, resource: Resource, name: str, namespac
         return await client.get(resource, name, namespace=namespace)
     except NotFound:
         return None
+
+
+async def delete_by_uid(client: ApiClient, resource: Resource, obj: Object, **options: Any) -> Object:
+    """Delete the object, but no later one with its name. `options` are DeleteOptions. Raises ApiError."""
+    namespace, name = key_of(obj)
+    options["preconditions"] = {"uid": obj["metadata"]["uid"]}
+    return await client.delete(resource, name, namespace=namespace, options=options)
+
+
+async def delete_if_present(client: ApiClient, resource: Resource, obj: Object, **options: Any) -> None:
+    """Delete the object, unless it is gone or another one has its name. Raises ApiError."""
+    with contextlib.suppress(NotFound, Conflict):
+        await delete_by_uid(client, resource, obj, **options)
 
 
 async def finish_reading(response: aiohttp.ClientResponse) -> None:

@@ -16,6 +16,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.client.service_accounts import issue_token
 from cluster.clock import utc_now
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
@@ -125,17 +126,10 @@ class ControllerCredentials:
             log.debug("ServiceAccount %s already exists", account)
 
     async def _fetch(self, account: str) -> None:
-        request: Object = {
-            "apiVersion": "authentication.k8s.io/v1",
-            "kind": "TokenRequest",
-            "spec": {"audiences": [], "expirationSeconds": LIFETIME},
-        }
         async with self._permits:
-            response = await self._client.create(
-                resources.SERVICE_ACCOUNTS, request, namespace=NAMESPACE, name=account, subresource="token"
-            )
-        self._tokens[account] = response["status"]["token"]
-        expires = dt.datetime.fromisoformat(response["status"]["expirationTimestamp"])
+            status = await issue_token(self._client, NAMESPACE, account, LIFETIME)
+        self._tokens[account] = status["token"]
+        expires = dt.datetime.fromisoformat(status["expirationTimestamp"])
         self._granted = min(self._granted, (expires - utc_now()).total_seconds())
 
     def add(self, account: str) -> ApiClient:

@@ -11,7 +11,7 @@ from cluster.api import resources
 from cluster.client.controller import is_being_emptied
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.client.written_versions import WrittenVersions
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
@@ -43,10 +43,9 @@ class PodWriter:
 
     async def delete(self, owner: Object, pod: Object) -> bool:
         """Delete a Pod. Return False if it was already deleted. Other ApiErrors are recorded and raised."""
-        namespace, name = key_of(pod)
-        options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+        name = key_of(pod).name
         try:
-            last = await self._client.delete(resources.PODS, name, namespace=namespace, options=options)
+            last = await delete_by_uid(self._client, resources.PODS, pod)
         except (NotFound, Conflict):
             return False
         except ApiError as error:

@@ -7,7 +7,7 @@ Source: kube-controller-manager, pkg/controller/{tainteviction,podgc}; pkg/api/v
 import contextlib
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import utc_now
 from cluster.controller_manager.pods import is_terminal
 from cluster.machinery.objects import Object, key_of
@@ -41,11 +41,9 @@ async def patch_pod_status(client: ApiClient, pod: Object, status: Object) -> Ob
 
 async def delete_as_disrupted(client: ApiClient, pod: Object, reason: str, message: str) -> None:
     """Set the DisruptionTarget condition and delete the Pod gracefully, unless it is gone. Raises ApiError."""
-    namespace, name = key_of(pod)
-    options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
     with contextlib.suppress(NotFound, Conflict):
         await patch_pod_status(client, pod, {"conditions": [pod_condition(pod, TARGET, "True", reason, message)]})
-        await client.delete(resources.PODS, name, namespace=namespace, options=options)
+        await delete_by_uid(client, resources.PODS, pod)
 
 
 async def force_delete(client: ApiClient, pod: Object, reason: str = "", message: str = "") -> None:
@@ -58,6 +56,4 @@ async def force_delete(client: ApiClient, pod: Object, reason: str = "", message
         conditions = [pod_condition(pod, TARGET, "True", reason, message)] if reason else []
         status: Object = {"phase": "Failed", **({"conditions": conditions} if conditions else {})}
         await patch_pod_status(client, pod, status)
-    namespace, name = key_of(pod)
-    options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-    await client.delete(resources.PODS, name, namespace=namespace, options=options)
+    await delete_by_uid(client, resources.PODS, pod, gracePeriodSeconds=0)

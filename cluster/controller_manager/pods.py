@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.clock import utc_now
-from cluster.machinery.objects import Object, copy_object, is_ready
+from cluster.machinery.objects import Object, condition_of, copy_object, is_ready
 from cluster.machinery.timestamps import parse_time
 
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
@@ -20,11 +20,7 @@ LONGEST_SECONDS = 2**31
 
 
 def condition(obj: Object, kind: str) -> Object | None:
-    for entry in (obj.get("status") or {}).get("conditions") or ():
-        if entry.get("type") == kind:
-            matching: Object = entry
-            return matching
-    return None
+    return condition_of(obj, kind) or None
 
 
 def phase(pod: Object) -> str:

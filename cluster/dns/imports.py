@@ -14,7 +14,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.dns.clusterset import CLUSTERSET_DOMAIN, SERVICE_LABEL, import_records, served_version
 from cluster.dns.zone import Zone
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, has_condition, key_of
 
 log = logging.getLogger(__name__)
 
@@ -61,10 +61,7 @@ class Imports:
             await self._has_served.wait()
 
     def _on_crd_change(self, definition: Object) -> None:
-        conditions = (definition.get("status") or {}).get("conditions") or ()
-        if any(
-            condition.get("type") == "Established" and condition.get("status") == "True" for condition in conditions
-        ):
+        if has_condition(definition, "Established"):
             self._resource = dataclasses.replace(SERVICE_IMPORTS, version=served_version(definition)["name"])
             if self._imports is not None:
                 self._imports.resource = self._resource

@@ -4,7 +4,6 @@ Register each node's HAProxy as an endpoint of the Service kube-system/ingress, 
 The address is that of the Service or, if it has none, the nodes' addresses.
 """
 
-import logging
 from collections.abc import Iterable, Iterator
 
 from cluster.api import resources
@@ -15,8 +14,6 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import AlreadyExists
 from cluster.net.families import family_of
-
-log = logging.getLogger(__name__)
 
 
 def slice_name(service: str, node: str, address: str) -> str:

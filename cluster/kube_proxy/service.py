@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -41,8 +40,6 @@ from cluster.net.families import IPV4, family_of
 from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
 from cluster.waiting import Wait
-
-log = logging.getLogger(__name__)
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 # systemd stops a unit that is not ready in time, and a host may boot while no apiserver is reachable.

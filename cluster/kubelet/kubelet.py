@@ -12,7 +12,7 @@ from pathlib import Path
 from cluster.api import resources
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.host_reports import configuration as host_reports
 from cluster.host_reports.survey import survey
 from cluster.kubelet.certificates.projections import CertificateProjections
@@ -509,9 +509,8 @@ class Kubelet:
             log.warning("cannot sync mirror pods, will retry: %s", error)
 
     async def _delete_mirror(self, client: ApiClient, mirror: Object) -> None:
-        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid_of(mirror)}}
         namespace, name = key_of(mirror)
         try:
-            await client.delete(resources.PODS, name, namespace=namespace, options=options)
+            await delete_by_uid(client, resources.PODS, mirror, gracePeriodSeconds=0)
         except NotFound:
             log.debug("mirror pod %s/%s was already deleted", namespace, name)

@@ -48,9 +48,6 @@ class Journal:
                 entries.append(self._read.get_nowait())
         return entries
 
-    def is_empty(self) -> bool:
-        return self._read.empty()
-
     def close(self) -> None:
         self._closed.set()
         if self._process is not None:

@@ -135,10 +135,6 @@ def too_many(path: str, count: int, limit: int) -> FieldError:
     return FieldError("FieldValueTooMany", path, f"Too many: {count}: must have at most {limit} {unit}")
 
 
-def internal(path: str, detail: str) -> FieldError:
-    return FieldError("InternalError", path, _with_detail("Internal error", detail))
-
-
 def exceed_limit(errors: Sequence[FieldError]) -> bool:
     """Return whether a response would omit further errors, so that a loop with costly errors can stop."""
     return len(errors) > CAUSE_LIMIT

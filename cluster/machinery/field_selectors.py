@@ -5,7 +5,7 @@ This module implements only the syntax; each resource's strategy defines its sel
 k8s.io/apimachinery, pkg/fields.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field as attribute
 
 from cluster.machinery.status_errors import BadRequest
@@ -45,13 +45,6 @@ class FieldSelector:
             if (fields.get(name, "") in values) is not equal or (equal and len(values) > 1):
                 return False
         return True
-
-    def require_known(self, known: Collection[str]) -> None:
-        """Raise BadRequest if a term uses a field that is not selectable for the resource."""
-        for term in self.terms:
-            if term.field not in known:
-                listed = ", ".join(f'"{name}"' for name in known)
-                raise BadRequest(f'"{term.field}" is not a known field selector: only {listed}')
 
     def exact(self, field: str) -> str | None:
         """Return the exact value that the selector requires for a field, if any, for index lookups."""

@@ -40,10 +40,22 @@ def annotations_of(obj: Object) -> dict[str, str]:
     return (obj.get("metadata") or {}).get("annotations") or {}
 
 
+def condition_of(obj: Object, type_: str) -> Object:
+    """Return the condition of this type in the object's status, or an empty mapping."""
+    conditions: Iterable[Object] = (obj.get("status") or {}).get("conditions") or ()
+    for condition in conditions:
+        if condition.get("type") == type_:
+            return condition
+    return {}
+
+
+def has_condition(obj: Object, type_: str, status: str = "True") -> bool:
+    return condition_of(obj, type_).get("status") == status
+
+
 def is_ready(obj: Object) -> bool:
     """Return whether a Pod or a Node has the condition Ready."""
-    conditions = (obj.get("status") or {}).get("conditions") or ()
-    return any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
+    return has_condition(obj, "Ready")
 
 
 def is_being_deleted(obj: Object) -> bool:

@@ -54,3 +54,8 @@ def networks_by_family(text: str) -> dict[Family, str]:
     if len(by_family) < len(networks):
         raise ValueError(f"{text} has two CIDRs of the same IP family; specify one, or one IPv4 and one IPv6")
     return by_family
+
+
+def host_and_port(host: str, port: int | str) -> str:
+    """Join them as in a URL, with brackets around an IPv6 address."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

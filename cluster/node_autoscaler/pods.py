@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from cluster.durations import go_seconds
-from cluster.machinery.objects import Object, controller_of
+from cluster.machinery.objects import Object, condition_of, controller_of
 from cluster.machinery.timestamps import parse_time
-from cluster.node_autoscaler.snapshot import autoscaler_annotation, condition
+from cluster.node_autoscaler.snapshot import autoscaler_annotation
 from cluster.scheduler.conditions import UNSCHEDULABLE
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.preemption import Budget
@@ -30,7 +30,7 @@ def needs_place(pod: PodInfo) -> bool:
 
 
 def is_unschedulable(pod: Object) -> bool:
-    return not pod["spec"].get("nodeName") and condition(pod, "PodScheduled").get("reason") == UNSCHEDULABLE
+    return not pod["spec"].get("nodeName") and condition_of(pod, "PodScheduled").get("reason") == UNSCHEDULABLE
 
 
 def is_delayed(pod: Object, now: float) -> bool:

@@ -33,10 +33,6 @@ def by_name(objects: Sequence[Object]) -> dict[str, Object]:
     return {obj["metadata"]["name"]: obj for obj in objects}
 
 
-def condition(obj: Object, type_: str) -> Object:
-    return next((c for c in (obj.get("status") or {}).get("conditions") or () if c.get("type") == type_), {})
-
-
 def is_ready(node: Object | None) -> bool:
     return node is not None and objects.is_ready(node)
 

@@ -78,8 +78,6 @@ class CertificateEntry:
     common_name: str
     """May contain `{host}`."""
     hosts: Callable[[HostFacts], bool]
-    used_by: str
-    """The unit that reads the private key: its user owns the file."""
     authority: str = "ca"
     """Name in AUTHORITIES."""
     usages: tuple[Usage, ...] = (Usage.CLIENT,)
@@ -207,7 +205,6 @@ CERTIFICATES: Final = (
         usages=(Usage.SERVER,),
         common_name="kube-apiserver",
         hosts=_apiserver,
-        used_by="kube-apiserver",
         names=_apiserver_names,
     ),
     CertificateEntry(
@@ -216,7 +213,6 @@ CERTIFICATES: Final = (
         path="apiserver-kubelet-client",
         common_name="kube-apiserver-kubelet-client",
         hosts=_control_plane,
-        used_by="kube-apiserver",
     ),
     CertificateEntry(
         name="front-proxy-client",
@@ -224,7 +220,6 @@ CERTIFICATES: Final = (
         authority="front-proxy-ca",
         common_name="front-proxy-client",
         hosts=_apiserver,
-        used_by="kube-apiserver",
         renewal=Renewal.OPERATOR,
     ),
     CertificateEntry(
@@ -233,7 +228,6 @@ CERTIFICATES: Final = (
         authority="etcd-ca",
         common_name="kube-apiserver-etcd-client",
         hosts=_apiserver_with_etcd,
-        used_by="kube-apiserver",
         renewal=Renewal.OPERATOR,
     ),
     CertificateEntry(
@@ -244,7 +238,6 @@ CERTIFICATES: Final = (
         usages=_BOTH,
         common_name="{host}",
         hosts=_etcd,
-        used_by="etcd",
         renewal=Renewal.OPERATOR,
         names=_host_and_local_names,
     ),
@@ -255,7 +248,6 @@ CERTIFICATES: Final = (
         usages=_BOTH,
         common_name="{host}",
         hosts=_etcd,
-        used_by="etcd",
         renewal=Renewal.OPERATOR,
         names=_host_and_local_names,
     ),
@@ -265,7 +257,6 @@ CERTIFICATES: Final = (
         authority="etcd-ca",
         common_name="kube-etcd-healthcheck-client",
         hosts=_etcd_or_control_plane,
-        used_by="root",
         renewal=Renewal.OPERATOR,
     ),
     CertificateEntry(
@@ -273,7 +264,6 @@ CERTIFICATES: Final = (
         path="controller-manager",
         common_name="system:kube-controller-manager",
         hosts=_control_plane,
-        used_by="kube-controller-manager",
     ),
     CertificateEntry(
         name="controller-manager-server",
@@ -281,7 +271,6 @@ CERTIFICATES: Final = (
         usages=(Usage.SERVER,),
         common_name="kube-controller-manager",
         hosts=_control_plane,
-        used_by="kube-controller-manager",
         names=_host_and_local_names,
     ),
     CertificateEntry(
@@ -289,7 +278,6 @@ CERTIFICATES: Final = (
         path="scheduler",
         common_name="system:kube-scheduler",
         hosts=_control_plane,
-        used_by="kube-scheduler",
     ),
     CertificateEntry(
         name="scheduler-server",
@@ -297,7 +285,6 @@ CERTIFICATES: Final = (
         usages=(Usage.SERVER,),
         common_name="kube-scheduler",
         hosts=_control_plane,
-        used_by="kube-scheduler",
         names=_host_and_local_names,
     ),
     CertificateEntry(
@@ -307,7 +294,6 @@ CERTIFICATES: Final = (
         common_name="system:node:{host}",
         organizations=("system:nodes",),
         hosts=_in_cluster,
-        used_by="kubelet",
         renewal=Renewal.REQUEST,
     ),
     CertificateEntry(
@@ -317,7 +303,6 @@ CERTIFICATES: Final = (
         common_name="system:node:{host}",
         organizations=("system:nodes",),
         hosts=_in_cluster,
-        used_by="kubelet",
         renewal=Renewal.REQUEST,
         names=_host_names,
     ),
@@ -327,7 +312,6 @@ CERTIFICATES: Final = (
         common_name="system:kube-proxy",
         organizations=(HOST_GROUP,),
         hosts=_in_cluster,
-        used_by="kube-proxy",
         renewal=Renewal.REQUEST,
     ),
     CertificateEntry(
@@ -336,7 +320,6 @@ CERTIFICATES: Final = (
         common_name="system:cluster-dns",
         organizations=(HOST_GROUP,),
         hosts=_in_cluster,
-        used_by="cluster-dns",
         renewal=Renewal.REQUEST,
     ),
     CertificateEntry(
@@ -345,7 +328,6 @@ CERTIFICATES: Final = (
         common_name="system:cluster-ingress",
         organizations=(HOST_GROUP,),
         hosts=_ingress,
-        used_by="cluster-ingress",
         renewal=Renewal.REQUEST,
     ),
     CertificateEntry(
@@ -355,7 +337,6 @@ CERTIFICATES: Final = (
         common_name="hanse:prometheus",
         organizations=("system:monitoring",),
         hosts=_monitoring,
-        used_by="hanse-prometheus",
     ),
     CertificateEntry(
         name="prometheus-server",
@@ -363,7 +344,6 @@ CERTIFICATES: Final = (
         usages=(Usage.SERVER,),
         common_name="hanse:prometheus",
         hosts=_monitoring,
-        used_by="hanse-prometheus",
         names=_host_names,
     ),
     CertificateEntry(
@@ -373,7 +353,6 @@ CERTIFICATES: Final = (
         common_name="federation-controller-manager",
         organizations=("system:masters",),
         hosts=_federation,
-        used_by="federation-controller-manager",
     ),
     CertificateEntry(
         name="federation-controller-manager-server",
@@ -381,7 +360,6 @@ CERTIFICATES: Final = (
         usages=(Usage.SERVER,),
         common_name="federation-controller-manager",
         hosts=_federation,
-        used_by="federation-controller-manager",
         names=_host_and_local_names,
     ),
     CertificateEntry(
@@ -389,14 +367,12 @@ CERTIFICATES: Final = (
         path="federation-dns",
         common_name="federation-dns",
         hosts=_federation,
-        used_by="federation-dns",
     ),
     CertificateEntry(
         name="api-address",
         path="api-address",
         common_name="hanse:api-address",
         hosts=_federation,
-        used_by="api-address",
     ),
     CertificateEntry(
         # For the operator's kubeconfig. system:masters bypasses RBAC, so it works even if all bindings are lost.
@@ -405,7 +381,6 @@ CERTIFICATES: Final = (
         common_name="kubernetes-admin",
         organizations=("system:masters",),
         hosts=_no_host,
-        used_by="operator",
         renewal=Renewal.OPERATOR,
     ),
 )

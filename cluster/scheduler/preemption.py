@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.machinery.labels import Selector, selector_of
-from cluster.machinery.objects import Object, key_of
+from cluster.machinery.objects import Object, condition_of, key_of
 from cluster.machinery.timestamps import parse_time
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.equivalence import EquivalenceClass
@@ -91,11 +91,8 @@ def ineligible(pod: PodInfo, equivalence: EquivalenceClass, node: NodeInfo | Non
 
 
 def _is_terminating_by_preemption(pod: PodInfo) -> bool:
-    conditions = (pod.pod.get("status") or {}).get("conditions") or ()
-    target = next((c for c in conditions if c.get("type") == "DisruptionTarget"), None)
-    if target is None or not pod.terminating:
-        return False
-    return bool(target.get("status") == "True" and target.get("reason") == PREEMPTED)
+    target = condition_of(pod.pod, "DisruptionTarget")
+    return pod.terminating and (target.get("status"), target.get("reason")) == ("True", PREEMPTED)
 
 
 class Preemptor:

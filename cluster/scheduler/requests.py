@@ -8,6 +8,7 @@ Source: k8s.io/component-helpers, resource/helpers.go.
 from collections.abc import Mapping
 from typing import Any
 
+from cluster.api.pod_totals import add, containers_total, raise_to
 from cluster.machinery.memo import KIB, MIB, memoized
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import parse_quantity
@@ -47,29 +48,15 @@ def counted_requests(pod: Object) -> Requests:
 def _requests(pod: Object, defaults: Mapping[str, int]) -> Requests:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     resized = _allocated_by_container(status)
-    total: Requests = {}
-    for container in spec.get("containers") or ():
-        _add(total, _container_requests(container, resized, defaults))
-    sidecars: Requests = {}
-    peak: Requests = {}
-    for container in spec.get("initContainers") or ():
-        needed = _container_requests(container, resized, defaults)
-        if container.get("restartPolicy") == "Always":
-            _add(total, needed)
-            _add(sidecars, needed)
-            needed = dict(sidecars)
-        else:
-            _add(needed, sidecars)
-        _raise_to(peak, needed)
-    _raise_to(total, peak)
+    total = containers_total(spec, lambda container: _container_requests(container, resized, defaults))
     base = amounts((spec.get("resources") or {}).get("requests"))
     if base and status.get("resources"):  # a resize frees nothing until it is done
         in_force = {} if resize_is_infeasible(status) else dict(base)
-        _raise_to(in_force, amounts(status["resources"].get("requests")))
-        _raise_to(in_force, amounts(status.get("allocatedResources")))
+        raise_to(in_force, amounts(status["resources"].get("requests")))
+        raise_to(in_force, amounts(status.get("allocatedResources")))
         base = {name: in_force.get(name, 0) for name in base}
     total |= {name: value for name, value in base.items() if _is_pod_level_resource(name)}
-    _add(total, amounts(spec.get("overhead")))
+    add(total, amounts(spec.get("overhead")))
     return total
 
 
@@ -82,7 +69,7 @@ def _container_requests(container: Object, resized: Mapping[str, Requests], defa
     in_force = resized.get(container.get("name") or "")
     if in_force:
         requests = dict(in_force) if "" in resized else requests
-        _raise_to(requests, in_force)
+        raise_to(requests, in_force)
     for name, value in defaults.items():
         requests.setdefault(name, value)
     return requests
@@ -97,7 +84,7 @@ def _allocated_by_container(status: Object) -> dict[str, Requests]:
     by_container: dict[str, Requests] = {"": {}} if resize_is_infeasible(status) else {}
     for state in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         in_force = amounts((state.get("resources") or {}).get("requests"))
-        _raise_to(in_force, amounts(state.get("allocatedResources")))
+        raise_to(in_force, amounts(state.get("allocatedResources")))
         if in_force:
             by_container[state.get("name") or ""] = in_force
     return by_container
@@ -106,14 +93,3 @@ def _allocated_by_container(status: Object) -> dict[str, Requests]:
 def resize_is_infeasible(status: Object) -> bool:
     pending = next((c for c in status.get("conditions") or () if c.get("type") == "PodResizePending"), None)
     return pending is not None and pending.get("reason") == "Infeasible"
-
-
-def _add(total: Requests, more: Mapping[str, int]) -> None:
-    for name, value in more.items():
-        total[name] = total.get(name, 0) + value
-
-
-def _raise_to(total: Requests, least: Mapping[str, int]) -> None:
-    for name, value in least.items():
-        if value > total.get(name, 0):
-            total[name] = value

@@ -111,10 +111,6 @@ class Scheduler:
             log.info("scheduling: %d nodes, %d pending pods", len(self.state.ready), len(self.queue))
             tasks.create_task(self._schedule(), name="scheduling")
 
-    @property
-    def has_synced(self) -> bool:
-        return all(informer.has_synced for informer in self._watches.all().values())
-
     def _pending(self, part: str) -> float:
         return float(self.queue.counts()[part])
 

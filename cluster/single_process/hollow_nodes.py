@@ -17,7 +17,7 @@ from cluster.api import resources
 from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import unix_time, utc_now
 from cluster.kubelet.pods.accessors import is_terminal, uid_of, uses_host_network
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
@@ -141,8 +141,7 @@ class HollowNodes:
             elif pod["metadata"].get("finalizers"):  # the Pod outlives its deletion, so its last status is read
                 await self._report(pod)
             if is_being_deleted(pod):
-                options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid_of(pod)}}
-                await self._client.delete(resources.PODS, name, namespace=namespace, options=options)
+                await delete_by_uid(self._client, resources.PODS, pod, gracePeriodSeconds=0)
         except NotFound:
             log.debug("pod %s/%s is already deleted", namespace, name)
         return None

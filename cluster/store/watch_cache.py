@@ -121,10 +121,6 @@ class WatchCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    @property
-    def watchers(self) -> int:
-        return len(self._watchers)
-
     def get(self, namespace: str, name: str) -> Entry | None:
         return self._entries.get(cache_key(namespace, name))
 

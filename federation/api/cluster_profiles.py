@@ -11,7 +11,7 @@ import yaml
 
 from cluster.api.custom_resource import established
 from cluster.api.resources import Resource
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 
 CLUSTER_PROFILES = Resource("multicluster.x-k8s.io", "v1alpha1", "clusterprofiles", "ClusterProfile", True)
@@ -60,8 +60,7 @@ def status_of(cluster: Object) -> Object:
 
 
 def _health(cluster: Object) -> Object:
-    conditions = (cluster.get("status") or {}).get("conditions") or ()
-    ready: Object = next((condition for condition in conditions if condition["type"] == "Ready"), {})
+    ready = condition_of(cluster, "Ready")
     return {
         "type": "ControlPlaneHealthy",
         "status": ready.get("status") or "Unknown",

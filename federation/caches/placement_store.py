@@ -51,10 +51,6 @@ class PlacementStore:
         for informer in (placements, cluster_placements):
             informer.add_handler(self._on_observed, lambda _, new: self._on_observed(new), self._on_deleted)
 
-    @property
-    def synced(self) -> bool:
-        return self.placements.has_synced and self.cluster_placements.has_synced
-
     async def wait_synced(self) -> None:
         await self.placements.wait_synced()
         await self.cluster_placements.wait_synced()

@@ -23,7 +23,7 @@ from cluster.data.applications.carrying.rules import needs_managed_fields
 from cluster.data.applications.carrying.table import Way
 from cluster.data.applications.finished_jobs import is_finished_job
 from cluster.machinery.json_values import json_equal
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, has_condition, key_of
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of
 from federation.placement.not_propagated import is_propagated, is_propagated_kind
@@ -99,11 +99,6 @@ class Templates:
         self._synced = asyncio.Event()
 
     # Reading.
-
-    @property
-    def synced(self) -> bool:
-        """Whether all kinds served at startup have synced."""
-        return self._synced.is_set()
 
     async def wait_synced(self) -> None:
         await self._synced.wait()
@@ -308,10 +303,8 @@ def _call(listener: Listener, ref: Ref, change: Change) -> None:
 
 
 def _is_served(definition: Object) -> bool:
-    conditions = (definition.get("status") or {}).get("conditions") or ()
-    established = any(condition["type"] == "Established" and condition["status"] == "True" for condition in conditions)
     served = any(version.get("served") for version in definition["spec"]["versions"])
-    return served and established and not definition["metadata"].get("deletionTimestamp")
+    return served and has_condition(definition, "Established") and not definition["metadata"].get("deletionTimestamp")
 
 
 def _same_but_status(old: Object | None, new: Object) -> bool:

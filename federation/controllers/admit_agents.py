@@ -14,12 +14,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from cluster.api import resources
-from cluster.api.resources import Resource
 from cluster.client.controller import Controller
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_if_present
 from cluster.clock import utc_now
-from cluster.machinery.objects import Key, Object, copy_object
+from cluster.machinery.objects import Key, Object, condition_of, copy_object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.pki.authority import PkiError, load_authority
@@ -100,7 +99,7 @@ class AgentCertificateController:
             await self._record_verdict(csr, verdict)
             return
         await self._record_identity(cluster, verdict)
-        if not _condition(csr, "Approved"):
+        if not bool(condition_of(csr, "Approved")):
             csr = await self._record_verdict(csr, verdict)
         await self._sign(csr, request, cluster)
         if token is not None:
@@ -176,33 +175,19 @@ class AgentCertificateController:
         now = self._now()
         for csr in self._requests.list():
             if _is_completed(csr) and parse_time(csr["metadata"]["creationTimestamp"]) + REQUEST_RETENTION < now:
-                await self._delete(REQUESTS, csr)
+                await delete_if_present(self._client, REQUESTS, csr)
         clusters = (await self._client.list(CLUSTERS)).get("items") or []
         present = {(cluster["metadata"]["name"], cluster["metadata"]["uid"]) for cluster in clusters}
         selector, namespace = bootstrap_tokens.LABEL, bootstrap_tokens.NAMESPACE
         tokens = await self._client.list(resources.SECRETS, namespace=namespace, label_selector=selector)
         for secret in tokens.get("items") or ():
             if bootstrap_tokens.is_expired(secret, now) or bootstrap_tokens.token_cluster(secret) not in present:
-                await self._delete(resources.SECRETS, secret)
+                await delete_if_present(self._client, resources.SECRETS, secret)
         names = {agents.lease_name(name) for name, _uid in present}
         for lease in (await self._client.list(resources.LEASES, namespace=SYSTEM_NAMESPACE)).get("items") or ():
             if agents.is_heartbeat(lease) and lease["metadata"]["name"] not in names:
-                await self._delete(resources.LEASES, lease)
-
-    async def _delete(self, resource: Resource, obj: Object) -> None:
-        metadata = obj["metadata"]
-        options = {"preconditions": {"uid": metadata["uid"]}}
-        try:
-            await self._client.delete(
-                resource, metadata["name"], namespace=metadata.get("namespace", ""), options=options
-            )
-        except NotFound:
-            log.debug("%s %s was already deleted", resource.kind, metadata["name"])
-
-
-def _condition(csr: Object, kind: str) -> bool:
-    return any(condition.get("type") == kind for condition in (csr.get("status") or {}).get("conditions") or ())
+                await delete_if_present(self._client, resources.LEASES, lease)
 
 
 def _is_completed(csr: Object) -> bool:
-    return bool((csr.get("status") or {}).get("certificate")) or _condition(csr, "Denied")
+    return bool((csr.get("status") or {}).get("certificate")) or bool(condition_of(csr, "Denied"))

@@ -9,10 +9,9 @@ from collections.abc import Callable
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_if_present
 from cluster.clock import utc_now
 from cluster.machinery.objects import Key, Object
-from cluster.machinery.status_errors import Conflict, NotFound
 from federation.api.refs import Ref, ref_of
 from federation.caches.templates import Change, Templates
 from federation.placement.expiry import expiry_of
@@ -66,9 +65,5 @@ class JobTtlController:
         left = (end - self._now()).total_seconds()
         if left > 0:
             return Requeue(min(left, MAX_WAIT))
-        options = {"propagationPolicy": "Background", "preconditions": {"uid": job["metadata"]["uid"]}}
-        try:
-            await self._client.delete(JOBS, key.name, namespace=key.namespace, options=options)
-        except (NotFound, Conflict):
-            return None  # already deleted or replaced
+        await delete_if_present(self._client, JOBS, job, propagationPolicy="Background")
         return None

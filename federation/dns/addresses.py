@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, has_condition
 from cluster.net.node_addresses import node_ips
 from federation.dns.faults import ENTRY, Fault, endpoint_fault, endpoints_in
 
@@ -171,9 +171,7 @@ def _usable_nodes(nodes: Sequence[Object], only: "set[str] | None") -> list[Obje
 
 
 def _usable(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    ready = any(condition.get("type") == "Ready" and condition.get("status") == "True" for condition in conditions)
-    return ready and not node["metadata"].get("deletionTimestamp")
+    return has_condition(node, "Ready") and not node["metadata"].get("deletionTimestamp")
 
 
 def _serves_on_nodes(service: Object, nodes: Sequence[Object]) -> bool:

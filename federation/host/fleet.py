@@ -4,9 +4,9 @@ import contextlib
 from collections.abc import AsyncIterator, Collection
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.errors import UnreachableError
@@ -52,7 +52,4 @@ async def _secret(federation: ApiClient, cluster: Object) -> Object | None:
     name = secret_name(cluster)
     if not name:
         return None
-    try:
-        return await federation.get(resources.SECRETS, name, namespace=SYSTEM_NAMESPACE)
-    except NotFound:
-        return None
+    return await get_or_none(federation, resources.SECRETS, name, SYSTEM_NAMESPACE)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.client.service_accounts import ALL_RIGHTS, account_with_role, entry
 from cluster.machinery.objects import Object, copy_object
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.invite import Invitation
@@ -42,7 +43,6 @@ TOLERATIONS = [
     for state in ("not-ready", "unreachable")
 ]
 """By default, a Pod stays on a dead node for five minutes."""
-_RBAC = "rbac.authorization.k8s.io"
 _MOUNTED = "/etc/federation-agent"
 
 
@@ -50,41 +50,19 @@ def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resourc
     """Return the objects in creation order. Without an image the Deployment is omitted."""
     labels = {MEMBER_LABEL: "federation"}
     inside = {"namespace": SYSTEM_NAMESPACE, "labels": labels}
-    subject = {"kind": "ServiceAccount", "name": AGENT, "namespace": SYSTEM_NAMESPACE}
-    everything = [
-        {"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]},
-        {"nonResourceURLs": ["*"], "verbs": ["*"]},
-    ]
-    namespace: Object = {"metadata": {"name": SYSTEM_NAMESPACE, "labels": labels}}
+    namespace: Object = {"name": SYSTEM_NAMESPACE, "labels": labels}
     if invitation.mark is not None:
-        namespace["metadata"]["annotations"] = {ID: invitation.mark.federation, NAME: invitation.mark.name}
-    role: Object = {"metadata": {"name": AGENT, "labels": labels}, "rules": everything}
-    binding: Object = {
-        "metadata": {"name": AGENT, "labels": labels},
-        "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": AGENT},
-        "subjects": [subject],
-    }
-    secret: Object = {
-        "metadata": {"name": BOOTSTRAP, **inside},
-        "type": "Opaque",
-        "stringData": {"token": invitation.token.text, "ca-cert-hash": "\n".join(invitation.pins)},
-    }
+        namespace["annotations"] = {ID: invitation.mark.federation, NAME: invitation.mark.name}
+    data = {"token": invitation.token.text, "ca-cert-hash": "\n".join(invitation.pins)}
     objects = [
-        _manifest_entry("v1", resources.NAMESPACES, namespace),
-        _manifest_entry("v1", resources.SERVICE_ACCOUNTS, {"metadata": {"name": AGENT, **inside}}),
-        _manifest_entry(f"{_RBAC}/v1", resources.named(f"clusterroles.{_RBAC}"), role),
-        _manifest_entry(f"{_RBAC}/v1", resources.named(f"clusterrolebindings.{_RBAC}"), binding),
-        _manifest_entry("v1", resources.SECRETS, secret),
+        entry(resources.NAMESPACES, namespace),
+        *account_with_role(SYSTEM_NAMESPACE, AGENT, AGENT, ALL_RIGHTS, labels),
+        entry(resources.SECRETS, {"name": BOOTSTRAP, **inside}, type="Opaque", stringData=data),
     ]
     if image:
-        objects.append(_manifest_entry("v1", QUOTAS, {"metadata": {"name": AGENT, **inside}, "spec": CRITICAL_PODS}))
-        deployment: Object = {"metadata": {"name": AGENT, **inside}, "spec": _deployment(invitation, image)}
-        objects.append(_manifest_entry("apps/v1", resources.named("deployments.apps"), deployment))
+        objects.append(entry(QUOTAS, {"name": AGENT, **inside}, spec=CRITICAL_PODS))
+        objects.append(entry(resources.DEPLOYMENTS, {"name": AGENT, **inside}, spec=_deployment(invitation, image)))
     return objects
-
-
-def _manifest_entry(api_version: str, resource: Resource, obj: Object) -> tuple[Resource, Object]:
-    return resource, {"apiVersion": api_version, "kind": resource.kind, **obj}
 
 
 def _deployment(invitation: Invitation, image: str) -> Object:

@@ -6,7 +6,7 @@ The conditions are Ready and Offline, as in Federation v1, and Isolated when the
 
 from collections.abc import Iterable
 
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, condition_of, name_of
 from cluster.net.connection_errors import EXPIRED_CERTIFICATE
 from cluster.problems import Problem
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -93,19 +93,14 @@ def status_of(
     return result
 
 
-def _ready_condition(cluster: Object) -> Object:
-    conditions = (cluster.get("status") or {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition["type"] == "Ready"), {})
-
-
 def is_locked_out(cluster: Object) -> bool:
     """Return whether a server answers for the member, but the federation cannot use it and has not given it up."""
-    return _ready_condition(cluster).get("reason") in LOCKED_OUT and cluster["status"].get("phase") == SUSPECT
+    return condition_of(cluster, "Ready").get("reason") in LOCKED_OUT and cluster["status"].get("phase") == SUSPECT
 
 
 def credential_problem(cluster: Object) -> Problem | None:
     """Return the problem of a member that the federation cannot log in to, which says nothing about its health."""
-    name, ready = name_of(cluster), _ready_condition(cluster)
+    name, ready = name_of(cluster), condition_of(cluster, "Ready")
     if ready.get("reason") != CREDENTIALS_MISSING and not is_locked_out(cluster):
         return None
     message = f"the federation cannot log in to {name}: {ready.get('message')}"

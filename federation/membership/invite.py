@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.client.service_accounts import bound_role
 from cluster.clock import utc_now
 from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.names import dns_subdomain
@@ -152,17 +153,9 @@ async def publish_servers(federation: ApiClient, config: ClientConfig) -> None:
     info = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
     await _put(federation, resources.CONFIG_MAPS, info)
     rule = {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [INFO], "verbs": ["get"]}
-    reader_metadata: Object = {"name": _READERS, "namespace": PUBLIC}
-    role = {"apiVersion": f"{_RBAC}/v1", "kind": "Role", "metadata": reader_metadata, "rules": [rule]}
-    binding = {
-        "apiVersion": f"{_RBAC}/v1",
-        "kind": "RoleBinding",
-        "metadata": reader_metadata,
-        "roleRef": {"apiGroup": _RBAC, "kind": "Role", "name": _READERS},
-        "subjects": [{"kind": "User", "name": "system:anonymous", "apiGroup": _RBAC}],
-    }
-    await _put(federation, resources.named(f"roles.{_RBAC}"), role)
-    await _put(federation, resources.named(f"rolebindings.{_RBAC}"), binding)
+    anonymous = {"kind": "User", "name": "system:anonymous", "apiGroup": _RBAC}
+    for resource, obj in bound_role({"name": _READERS, "namespace": PUBLIC}, [rule], anonymous):
+        await _put(federation, resource, obj)
 
 
 async def _put(federation: ApiClient, resource: resources.Resource, wanted: Object) -> None:

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Iterable
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -146,11 +146,7 @@ async def _wait_for_agent(federation: ApiClient, name: str) -> None:
     """Wait for the agent to clean up and delete its heartbeat. An agent that never connected is skipped."""
 
     async def has_heartbeat() -> bool:
-        try:
-            await federation.get(resources.LEASES, lease_name(name), namespace=SYSTEM_NAMESPACE)
-        except NotFound:
-            return False
-        return True
+        return await get_or_none(federation, resources.LEASES, lease_name(name), SYSTEM_NAMESPACE) is not None
 
     if await has_heartbeat():
         await _set_phase(federation, name, LEAVING)
@@ -161,10 +157,7 @@ async def _wait_for_agent(federation: ApiClient, name: str) -> None:
 async def _secret(federation: ApiClient, cluster: Object) -> Object | None:
     if not secret_name(cluster):
         return None
-    try:
-        return await federation.get(resources.SECRETS, secret_name(cluster), namespace=SYSTEM_NAMESPACE)
-    except NotFound:
-        return None
+    return await get_or_none(federation, resources.SECRETS, secret_name(cluster), SYSTEM_NAMESPACE)
 
 
 async def _delete_cluster(federation: ApiClient, cluster: Object) -> None:

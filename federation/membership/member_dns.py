@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from ipaddress import ip_address
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.dns.federations import ConfigError, read_config_map
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.status_errors import Conflict
 from federation.membership.corefile import (
     MemberDnsError,
     MemberDnsSettings,
@@ -201,7 +201,4 @@ def _empty(name: str) -> Object:
 
 
 async def _config_map(member: ApiClient, name: str) -> Object | None:
-    try:
-        return await member.get(resources.CONFIG_MAPS, name, namespace=NAMESPACE)
-    except NotFound:
-        return None
+    return await get_or_none(member, resources.CONFIG_MAPS, name, NAMESPACE)

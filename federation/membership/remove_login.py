@@ -10,7 +10,7 @@ import asyncio
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, NotFound, Unauthorized
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -34,10 +34,7 @@ async def remove_login(member: ApiClient, account: str) -> list[str]:
     `account` is the name of the ServiceAccount, its ClusterRole and their binding. Safe to repeat after an
     interruption. Raises ApiError if an object cannot be deleted.
     """
-    try:
-        namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
-    except NotFound:
-        namespace = None
+    namespace = await get_or_none(member, resources.NAMESPACES, SYSTEM_NAMESPACE)
     has_data = bool((await member.list(CLAIMS, namespace=SYSTEM_NAMESPACE, limit=1, metadata_only=True)).get("items"))
     leaving = f"{account}-leaving"
     if namespace is not None and not namespace["metadata"].get("deletionTimestamp"):

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from cluster.api import resources
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.client.service_accounts import ALL_RIGHTS, account_with_role, entry, issue_token
 from cluster.clock import utc_now
 from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.objects import Object
@@ -44,53 +45,12 @@ class Token:
     issued: dt.datetime
     expires: dt.datetime
 
-    @property
-    def renew_at(self) -> dt.datetime:
-        return self.issued + (self.expires - self.issued) * RENEW_AT
-
 
 def credential_objects() -> list[tuple[resources.Resource, Object]]:
     """Return the objects that make up the credentials, in creation order."""
     labels = {MEMBER_LABEL: "federation"}
-    subject = {"kind": "ServiceAccount", "name": ACCOUNT, "namespace": SYSTEM_NAMESPACE}
-    everything = [
-        {"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]},
-        {"nonResourceURLs": ["*"], "verbs": ["*"]},
-    ]
-    rbac = "rbac.authorization.k8s.io"
-    return [
-        (
-            resources.NAMESPACES,
-            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM_NAMESPACE, "labels": labels}},
-        ),
-        (
-            resources.SERVICE_ACCOUNTS,
-            {
-                "apiVersion": "v1",
-                "kind": "ServiceAccount",
-                "metadata": {"name": ACCOUNT, "namespace": SYSTEM_NAMESPACE, "labels": labels},
-            },
-        ),
-        (
-            resources.named(f"clusterroles.{rbac}"),
-            {
-                "apiVersion": f"{rbac}/v1",
-                "kind": "ClusterRole",
-                "metadata": {"name": ROLE, "labels": labels},
-                "rules": everything,
-            },
-        ),
-        (
-            resources.named(f"clusterrolebindings.{rbac}"),
-            {
-                "apiVersion": f"{rbac}/v1",
-                "kind": "ClusterRoleBinding",
-                "metadata": {"name": ROLE, "labels": labels},
-                "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": ROLE},
-                "subjects": [subject],
-            },
-        ),
-    ]
+    namespace = entry(resources.NAMESPACES, {"name": SYSTEM_NAMESPACE, "labels": labels})
+    return [namespace, *account_with_role(SYSTEM_NAMESPACE, ACCOUNT, ROLE, ALL_RIGHTS, labels)]
 
 
 async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource, Object]]:
@@ -176,16 +136,8 @@ async def remove(client: ApiClient, created: list[tuple[resources.Resource, Obje
 
 async def request_token(client: ApiClient, lifetime: int = LIFETIME) -> Token:
     """Request a new token for the ServiceAccount. Raises ApiError."""
-    wanted: Object = {
-        "apiVersion": "authentication.k8s.io/v1",
-        "kind": "TokenRequest",
-        "spec": {"expirationSeconds": lifetime},
-    }
-    response = await client.create(
-        resources.SERVICE_ACCOUNTS, wanted, namespace=SYSTEM_NAMESPACE, name=ACCOUNT, subresource="token"
-    )
+    status = await issue_token(client, SYSTEM_NAMESPACE, ACCOUNT, lifetime)
     try:
-        status = response["status"]
         expires = dt.datetime.fromisoformat(status["expirationTimestamp"])
         return Token(str(status["token"]), utc_now(), expires)
     except (KeyError, TypeError, ValueError) as error:

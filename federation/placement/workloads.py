@@ -1,10 +1,10 @@
 """Reads a template's scheduling inputs: whether it is divisible, its replica count and per-replica requests. Pure."""
 
-from collections.abc import Iterable
 from typing import Any
 
+from cluster.api.pod_totals import containers_total
 from cluster.data.kinds import SCHEDULES
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, has_condition
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.api.node_fit import constraints_of
 from federation.api.node_groups import is_counted
@@ -50,11 +50,7 @@ def is_indivisible(template: Object) -> bool:
 
 def is_finished(job: Object) -> bool:
     """Return whether a Job or a copy of it has a terminal condition."""
-    conditions = (job.get("status") or {}).get("conditions") or ()
-    return any(
-        condition.get("type") in ("Complete", "Failed") and condition.get("status") == "True"
-        for condition in conditions
-    )
+    return has_condition(job, "Complete") or has_condition(job, "Failed")
 
 
 def pod_template(template: Object) -> Object | None:
@@ -78,8 +74,6 @@ def demand_of(template: Object) -> Demand:
         return NO_DEMAND
     spec = pod.get("spec") or {}
     inits = spec.get("initContainers") or ()
-    sidecars = [container for container in inits if container.get("restartPolicy") == "Always"]
-    amounts = {}
     container_resources = [container.get("resources") or {} for container in (*inits, *(spec.get("containers") or ()))]
     named = {
         name
@@ -87,15 +81,10 @@ def demand_of(template: Object) -> Demand:
         for field in ("requests", "limits")
         for name in resources.get(field) or ()
     }
-    for name in ("cpu", "memory", *sorted(filter(is_counted, named))):
-        together = _sum(name, [*(spec.get("containers") or ()), *sidecars])
-        first = max((_request(name, container) for container in inits), default=0)
-        amounts[name] = max(together, first) + _amount(name, (spec.get("overhead") or {}).get(name))
+    names = ("cpu", "memory", *sorted(filter(is_counted, named)))
+    total = containers_total(spec, lambda container: {name: _request(name, container) for name in names})
+    amounts = {name: total.get(name, 0) + _amount(name, (spec.get("overhead") or {}).get(name)) for name in names}
     return Demand(amounts.pop("cpu"), amounts.pop("memory"), amounts, constraints_of(spec))
-
-
-def _sum(name: str, containers: Iterable[Object]) -> int:
-    return sum(_request(name, container) for container in containers)
 
 
 def _request(name: str, container: Object) -> int:

@@ -1,13 +1,12 @@
 """Cordon and drain a Node for a command. `cluster/maintenance/drain.py` decides what is evicted, and when."""
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient, get_or_none
-from cluster.machinery.objects import is_ready, key_of
-from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.client.rest import ApiClient, delete_if_present, get_or_none
+from cluster.machinery.objects import is_ready
+from cluster.machinery.status_errors import ApiError
 from cluster.maintenance.drain import Drain
 from cluster.maintenance.drain_rules import Losses, is_skipped
 from cluster.maintenance.health import IGNORED
@@ -38,10 +37,7 @@ async def cordon(client: ApiClient, node: str, *, unschedulable: bool = True) ->
 async def force_delete_pods(client: ApiClient, node: str) -> None:
     """Force-delete the Pods of a dead host, because no kubelet can terminate them and Services still route to them."""
     for pod in (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]:
-        namespace, name = key_of(pod)
-        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by a Pod with the same name
-            await client.delete(resources.PODS, name, namespace=namespace, options=options)
+        await delete_if_present(client, resources.PODS, pod, gracePeriodSeconds=0)
 
 
 async def has_active_pods(client: ApiClient, node: str) -> bool:

@@ -12,6 +12,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.cli_support.grafana.login import QUERY_RULES
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.service_accounts import bound_role
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.status_errors import NotFound
 from cluster.net.cluster_proxy import FOR_SYSTEM, FOR_TENANTS, SECRET
@@ -175,18 +176,8 @@ def _address_pool(spec: ClusterSpec) -> dict[str, Any]:
 def _role_and_binding(
     name: str, subject: str, rules: list[dict[str, Any]], *, kind: str = "User", namespace: str = ""
 ) -> list[tuple[Resource, Mapping[str, Any]]]:
-    group = "rbac.authorization.k8s.io"
-    role_kind = "Role" if namespace else "ClusterRole"
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
-    role = {"apiVersion": f"{group}/v1", "kind": role_kind, "metadata": metadata, "rules": rules}
-    binding: dict[str, Any] = {
-        "apiVersion": f"{group}/v1",
-        "kind": f"{role_kind}Binding",
-        "metadata": metadata,
-        "roleRef": {"apiGroup": group, "kind": role_kind, "name": name},
-        "subjects": [{"apiGroup": group, "kind": kind, "name": subject}],
-    }
-    return [(resources.named(f"{obj['kind']}s.{group}".lower()), obj) for obj in (role, binding)]
+    return [*bound_role(metadata, rules, {"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": subject})]
 
 
 async def pending_addons(client: ApiClient, spec: ClusterSpec) -> list[str]:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from cluster.api.pod_totals import containers_total
 from cluster.api.validation.rules import (
     Errors,
     listed,
@@ -197,34 +198,11 @@ def validate_pod_resources(path: str, spec: Object) -> Errors:
 
 def _totals(spec: Object, key: str) -> dict[str, Quantity]:
     """Return the containers' total. Regular init containers contribute only their maximum."""
-    total: dict[str, Quantity] = {}
-    sidecars: dict[str, Quantity] = {}
-    largest: dict[str, Quantity] = {}
 
-    def amounts(container: Object) -> list[tuple[str, Quantity]]:
-        quantities = mapping(mapping(container, "resources"), key)
-        return [(name, Quantity.parse(value)) for name, value in quantities.items()]
+    def amounts(container: Object) -> dict[str, Quantity]:
+        return {name: Quantity.parse(value) for name, value in mapping(mapping(container, "resources"), key).items()}
 
-    def add(sums: dict[str, Quantity], name: str, amount: Quantity) -> None:
-        sums[name] = sums[name] + amount if name in sums else amount
-
-    for container in listed(spec, "containers"):
-        for name, amount in amounts(container):
-            add(total, name, amount)
-    for container in listed(spec, "initContainers"):
-        for name, amount in amounts(container):
-            if container.get("restartPolicy") == "Always":
-                add(total, name, amount)
-                add(sidecars, name, amount)
-                wanted = sidecars[name]
-            else:
-                wanted = sidecars[name] + amount if name in sidecars else amount
-            if name not in largest or largest[name] < wanted:
-                largest[name] = wanted
-    for name, amount in largest.items():
-        if name not in total or total[name] < amount:
-            total[name] = amount
-    return total
+    return containers_total({field: listed(spec, field) for field in ("containers", "initContainers")}, amounts)
 
 
 def _may_overcommit(name: str) -> bool:

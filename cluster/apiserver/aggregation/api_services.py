@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.apiserver.registry.bootstrap_objects import AUTOMANAGED
-from cluster.machinery.objects import Object, copy_object
+from cluster.machinery.objects import Object, condition_of, copy_object, has_condition
 from cluster.machinery.timestamps import format_time
 
 API_SERVICES = resources.named("apiservices.apiregistration.k8s.io")
@@ -71,8 +71,7 @@ def _decode_ca_bundle(bundle: str) -> str:
 
 
 def is_available(api_service: Object) -> bool:
-    conditions = (api_service.get("status") or {}).get("conditions") or ()
-    return any(c.get("type") == "Available" and c.get("status") == "True" for c in conditions)
+    return has_condition(api_service, "Available")
 
 
 # Desired state.
@@ -153,7 +152,7 @@ PASSED = Availability("True", "Passed", "all checks passed")
 def with_availability(api_service: Object, availability: Availability, now: dt.datetime) -> Object | None:
     """Return a copy with the condition set, or None if unchanged. The transition time changes only with the status."""
     conditions = (api_service.get("status") or {}).get("conditions") or []
-    before: Object = next((c for c in conditions if c.get("type") == "Available"), {})
+    before = condition_of(api_service, "Available")
     if [before.get(key) for key in ("status", "reason", "message")] == [
         availability.status,
         availability.reason,

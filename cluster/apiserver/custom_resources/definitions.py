@@ -6,21 +6,15 @@ from typing import Any
 from cluster.api.custom_resource import CustomResource
 from cluster.api.resources import Subresource
 from cluster.apiserver.discovery.api_groups import version_priority
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 
 _VERBS = frozenset({"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"})
 _SUBRESOURCE_VERBS = frozenset({"get", "patch", "update"})
 FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
-def condition(definition: Object, name: str) -> Object:
-    """Return a status condition, or {} if it is absent."""
-    conditions = (definition.get("status") or {}).get("conditions") or []
-    return next((entry for entry in conditions if entry.get("type") == name), {})
-
-
 def is_true(definition: Object, name: str) -> bool:
-    return condition(definition, name).get("status") == "True"
+    return condition_of(definition, name).get("status") == "True"
 
 
 def storage_version(definition: Object) -> str:

@@ -7,8 +7,8 @@ Source: k8s.io/apiextensions-apiserver, pkg/controller/status, establish and api
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from cluster.apiserver.custom_resources.definitions import condition, is_true
-from cluster.machinery.objects import Object, copy_object
+from cluster.apiserver.custom_resources.definitions import is_true
+from cluster.machinery.objects import Object, condition_of, copy_object
 
 APPROVAL = "api-approved.kubernetes.io"
 _MESSAGE_LIMIT = 4096
@@ -46,7 +46,7 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
     if unenforced:
         text = f"these rules are not evaluated: {'; '.join(unenforced)}"[:_MESSAGE_LIMIT]
         set_condition(changed, "ValidationRulesEnforced", "False", "UnsupportedExpressions", text, now)
-    elif condition(changed, "ValidationRulesEnforced"):
+    elif condition_of(changed, "ValidationRulesEnforced"):
         text = "all rules are evaluated"
         set_condition(changed, "ValidationRulesEnforced", "True", "AllSupported", text, now)
     new_status: Object = changed["status"]
@@ -116,7 +116,7 @@ def _set_approval_condition(definition: Object, now: str) -> None:
 def set_condition(definition: Object, name: str, status: str, reason: str, message: str, now: str) -> None:
     """Set a condition in place, unless only its time would change."""
     wanted = {"type": name, "status": status, "reason": reason, "message": message}
-    current = condition(definition, name)
+    current = condition_of(definition, name)
     if all(current.get(key) == value for key, value in wanted.items()):
         return
     when = current["lastTransitionTime"] if current.get("status") == status else now

@@ -26,8 +26,6 @@ class Match:
     matches: bool
     error: str = ""
     """The message with which to reject the request, if an expression failed under failure policy Fail."""
-    failed_condition: str = ""
-    """The name of the condition that was false."""
 
 
 class MatchConditions:
@@ -44,7 +42,7 @@ class MatchConditions:
 
         They are compiled on first use. `params` specifies whether expressions can use `params`.
         """
-        self._conditions = tuple((str(entry.get("name")), str(entry.get("expression"))) for entry in conditions)
+        self._conditions = tuple(str(entry.get("expression")) for entry in conditions)
         self._fails = failure_policy != "Ignore"
         self._params = params
 
@@ -86,10 +84,10 @@ class MatchConditions:
         from cluster.api.cel.admission import environment
 
         errors: list[str] = []
-        for name, expression in self._conditions:
+        for expression in self._conditions:
             try:
                 if evaluation.value(environment(params=self._params).compile(expression), variables) is False:
-                    return Match(False, failed_condition=name)
+                    return Match(False)
             except (CelError, CompileError) as error:
                 errors.append(str(error))
         if not errors:

@@ -12,6 +12,7 @@ import orjson
 
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
+from cluster.net.families import host_and_port
 
 NODES_PATH, PODS_PATH = "/metrics/nodes", "/metrics/pods"
 _ANNOTATION = "prometheus.io/"
@@ -33,7 +34,7 @@ def node_targets(nodes: Iterable[Object], address_of: Callable[[str], tuple[str,
             host, port = address_of(name)
         except ApiError:
             continue  # the node is joining or being deleted
-        targets.append({"targets": [_authority(host, port)], "labels": {"instance": name, "node": name}})
+        targets.append({"targets": [host_and_port(host, port)], "labels": {"instance": name, "node": name}})
     return orjson.dumps(targets)
 
 
@@ -54,7 +55,7 @@ def pod_targets(pods: Iterable[Object]) -> bytes:
             "__metrics_path__": annotations.get(f"{_ANNOTATION}path") or "/metrics",
             "__scheme__": "https" if annotations.get(f"{_ANNOTATION}scheme") == "https" else "http",
         }
-        targets.append({"targets": [_authority(status["podIP"], int(port))], "labels": labels})
+        targets.append({"targets": [host_and_port(status["podIP"], int(port))], "labels": labels})
     return orjson.dumps(targets)
 
 
@@ -63,7 +64,3 @@ def _ports(pod: Object) -> Iterator[int]:
         for port in container.get("ports") or ():
             if port.get("protocol", "TCP") == "TCP":
                 yield port["containerPort"]
-
-
-def _authority(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

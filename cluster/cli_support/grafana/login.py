@@ -6,13 +6,11 @@ from typing import Any
 
 import yaml
 
-from cluster.api import resources
 from cluster.cli_support.grafana import render
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object
+from cluster.client.service_accounts import account_with_role, issue_token
 
 ACCOUNT = "hanse-grafana"
-_RBAC = "rbac.authorization.k8s.io"
 _QUERY_PATHS = [
     f"/prometheus/api/v1/{name}" for name in ("query", "query_range", "query_exemplars", "series", "labels")
 ]
@@ -33,42 +31,9 @@ async def make_token(api: ApiClient, namespace: str, days: int, labels: Mapping[
 
     Raises ApiError.
     """
-    for resource, obj in _objects(namespace, dict(labels or {})):
+    for resource, obj in account_with_role(namespace, ACCOUNT, "hanse:grafana", QUERY_RULES, labels or {}):
         await api.apply(resource, obj, field_manager="hanse")
-    request = {
-        "apiVersion": "authentication.k8s.io/v1",
-        "kind": "TokenRequest",
-        "spec": {"expirationSeconds": days * 86400},
-    }
-    accounts = resources.SERVICE_ACCOUNTS
-    response = await api.create(accounts, request, namespace=namespace, name=ACCOUNT, subresource="token")
-    return str(response["status"]["token"])
-
-
-def _objects(namespace: str, labels: Mapping[str, str]) -> list[tuple[resources.Resource, Object]]:
-    name, api_version = "hanse:grafana", f"{_RBAC}/v1"
-    account = {"name": ACCOUNT, "namespace": namespace}
-    metadata = {"name": name, "labels": labels}
-    return [
-        (
-            resources.SERVICE_ACCOUNTS,
-            {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {**account, "labels": labels}},
-        ),
-        (
-            resources.named(f"clusterroles.{_RBAC}"),
-            {"apiVersion": api_version, "kind": "ClusterRole", "metadata": metadata, "rules": QUERY_RULES},
-        ),
-        (
-            resources.named(f"clusterrolebindings.{_RBAC}"),
-            {
-                "apiVersion": api_version,
-                "kind": "ClusterRoleBinding",
-                "metadata": metadata,
-                "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": name},
-                "subjects": [{"kind": "ServiceAccount", **account}],
-            },
-        ),
-    ]
+    return str((await issue_token(api, namespace, ACCOUNT, days * 86400))["token"])
 
 
 def provisioning(name: str, api: str, authority: str, token: str, dashboards: Iterable[str]) -> dict[str, str]:

@@ -22,7 +22,7 @@ from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import served_resources
 from cluster.client.metrics import Gauge
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import monotonic
 from cluster.controller_manager.addons.folder import (
     Addon,
@@ -193,8 +193,7 @@ class AddonManager:
                 log.info("%s", text)
                 self._record_event(record, "AddonKept", text)
                 return ""
-            options = {"propagationPolicy": "Background", "preconditions": {"uid": live["metadata"]["uid"]}}
-            await self._client.delete(resource, key.name, namespace=key.namespace, options=options)
+            await delete_by_uid(self._client, resource, live, propagationPolicy="Background")
         except NotFound:
             return ""
         except ApiError as error:

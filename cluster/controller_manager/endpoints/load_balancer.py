@@ -5,7 +5,6 @@ Nodes announce the addresses (cluster/kube_proxy/load_balancer/). Without a pool
 another component may handle these Services.
 """
 
-import logging
 from collections.abc import Sequence
 
 from cluster.api import resources
@@ -37,8 +36,6 @@ from cluster.machinery.objects import Key, Object, is_being_deleted, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.net.families import IPV4, IPV6, Family, Network
-
-log = logging.getLogger(__name__)
 
 BALANCED = "hanse.io/Balanced"
 """Service condition that is True while the Service has a pool address."""

@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfoNotFoundError
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
+from cluster.client.rest import get_or_none
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context
@@ -163,11 +164,7 @@ class CronJobController:
         status["active"] = list(active.values())
 
     async def _is_deleted(self, reference: Object) -> bool:
-        try:
-            await self._client.get(JOBS, reference["name"], namespace=reference["namespace"])
-        except NotFound:
-            return True
-        return False
+        return await get_or_none(self._client, JOBS, reference["name"], reference["namespace"]) is None
 
     async def _run_schedule(
         self, cron_job: Object, status: Object, jobs: Sequence[Object], now: datetime.datetime

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.client.rest import get_or_none
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
@@ -102,10 +103,7 @@ class JobController:
             return
         reference = controller_of(pod)
         if reference is not None:  # the Job cache may lag behind the Pod cache
-            try:
-                live = await self._client.get(JOBS, reference["name"], namespace=key.namespace)
-            except NotFound:
-                live = None
+            live = await get_or_none(self._client, JOBS, reference["name"], key.namespace)
             if not self._is_stray(pod, live):
                 return
         await self._untrack(pod, {"resourceVersion": pod["metadata"]["resourceVersion"]})

@@ -8,11 +8,12 @@ import datetime
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
+from cluster.client.rest import delete_if_present
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, is_being_deleted
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
 
 JOBS = resources.named("jobs.batch")
@@ -51,9 +52,5 @@ class TtlAfterFinishedController:
             if left:
                 return Requeue(left)
         assert job is not None  # noqa: S101 - it has time to live
-        options = {"propagationPolicy": "Foreground", "preconditions": {"uid": job["metadata"]["uid"]}}
-        try:
-            await self._client.delete(JOBS, key.name, namespace=key.namespace, options=options)
-        except (NotFound, Conflict):
-            return None
+        await delete_if_present(self._client, JOBS, job, propagationPolicy="Foreground")
         return None

@@ -15,10 +15,10 @@ import orjson
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
+from cluster.client.rest import delete_if_present
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.machinery.objects import Key, Object, copy_object
-from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import parse_time
 
 SECRET_TYPE = "bootstrap.kubernetes.io/token"  # noqa: S105 - a type's name
@@ -125,9 +125,5 @@ class TokenCleaner:
             return None
         if left:
             return Requeue(left)
-        options = {"preconditions": {"uid": secret["metadata"]["uid"]}}
-        try:
-            await self._client.delete(resources.SECRETS, key.name, namespace=key.namespace, options=options)
-        except (NotFound, Conflict):
-            return None
+        await delete_if_present(self._client, resources.SECRETS, secret)
         return None

@@ -9,6 +9,7 @@ import base64
 
 from cluster.api import resources
 from cluster.client.controller import Controller
+from cluster.client.rest import delete_by_uid
 from cluster.controller_manager.context import Context
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -68,8 +69,7 @@ class ServiceAccountTokenController:
         account = await self._account_of(key.namespace, annotations.get(ACCOUNT) or "", annotations.get(ACCOUNT_UID))
         try:
             if account is None:
-                options = {"preconditions": {"uid": secret["metadata"]["uid"]}}
-                await self._client.delete(resources.SECRETS, key.name, namespace=key.namespace, options=options)
+                await delete_by_uid(self._client, resources.SECRETS, secret)
                 return
             wanted = self._populated_secret(secret, account)
             if wanted != secret:

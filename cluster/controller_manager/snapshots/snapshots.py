@@ -10,7 +10,7 @@ from cluster.api.storage.claims import is_bound_to, is_fully_bound
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.controller_manager.snapshots.rules import (
     SnapshotError,
@@ -217,10 +217,7 @@ class Snapshots:
         name = content_name(snapshot)
         if (content := self.contents.get(Key("", name))) is not None:
             return content
-        try:
-            return await self._client.get(kinds.CONTENTS, name)
-        except NotFound:
-            return None
+        return await get_or_none(self._client, kinds.CONTENTS, name)
 
     def _is_source(self, snapshot: Object) -> bool:
         namespace, name = key_of(snapshot)

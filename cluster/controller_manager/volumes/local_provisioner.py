@@ -22,6 +22,7 @@ from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_
 from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
 from cluster.api.storage.replicas import survival_of
 from cluster.client.controller import Controller, Requeue
+from cluster.client.rest import delete_by_uid
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.volumes import metrics
@@ -289,11 +290,9 @@ class LocalProvisioner:
 
     async def _delete_volume(self, volume: Object) -> None:
         """Delete the PersistentVolume and remove this controller's finalizer."""
-        name = volume["metadata"]["name"]
         try:
             if not is_being_deleted(volume):
-                options = {"preconditions": {"uid": volume["metadata"]["uid"]}}
-                volume = await self._client.delete(VOLUMES, name, options=options)
+                volume = await delete_by_uid(self._client, VOLUMES, volume)
             finalizers = volume["metadata"].get("finalizers") or ()
             if FINALIZER in finalizers:
                 changed = copy_object(volume)

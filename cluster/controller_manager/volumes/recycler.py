@@ -12,6 +12,7 @@ from cluster.api import resources
 from cluster.api.storage.annotations import USED_ON
 from cluster.api.storage.claims import is_bound_to, nodes_used
 from cluster.client.controller import Controller, Requeue
+from cluster.client.rest import delete_by_uid
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.pods import is_terminal
 from cluster.controller_manager.volumes import bound_objects, metrics, recycling
@@ -142,8 +143,7 @@ class Recycler:
 
     async def _delete(self, pod: Object) -> None:
         if not is_being_deleted(pod):
-            options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-            await self._client.delete(resources.PODS, key_of(pod).name, namespace=recycling.NAMESPACE, options=options)
+            await delete_by_uid(self._client, resources.PODS, pod)
 
 
 def _holder(volume: Object) -> Key:

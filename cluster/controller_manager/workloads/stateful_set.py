@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue, is_being_emptied
+from cluster.client.rest import delete_by_uid
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
@@ -206,10 +207,9 @@ class StatefulSetController:
         self._record_pod_event(stateful_set, "Update", name)
 
     async def _delete(self, stateful_set: Object, pod: Object) -> None:
-        namespace, name = key_of(pod)
-        options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+        name = key_of(pod).name
         try:
-            last = await self._client.delete(resources.PODS, name, namespace=namespace, options=options)
+            last = await delete_by_uid(self._client, resources.PODS, pod)
         except (NotFound, Conflict):
             return
         except ApiError as error:

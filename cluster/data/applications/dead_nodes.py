@@ -5,10 +5,10 @@ from collections.abc import Iterable, Sequence
 
 from cluster.api.resources import NODES, PODS, named
 from cluster.api.storage.local_volumes import HOSTNAME, host_of_volume
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_if_present
 from cluster.data.errors import BackupError
-from cluster.machinery.objects import Object, is_ready, key_of, name_of
-from cluster.machinery.status_errors import Conflict, Forbidden, NotFound
+from cluster.machinery.objects import Object, has_condition, is_ready, name_of
+from cluster.machinery.status_errors import Forbidden, NotFound
 
 _VOLUMES = named("persistentvolumes")
 
@@ -18,8 +18,7 @@ def node_of(pod: Object) -> str:
 
 
 def is_dead(node: Object) -> bool:
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any((entry["type"], entry["status"]) == ("Ready", "Unknown") for entry in conditions)
+    return has_condition(node, "Ready", "Unknown")
 
 
 async def dead_nodes(client: ApiClient) -> set[str]:
@@ -65,7 +64,5 @@ async def abandon_pods(client: ApiClient, pods: Sequence[Object]) -> list[Object
     """Remove those that are being deleted and whose node cannot confirm their end. Return the others."""
     stuck = await pods_on_dead_nodes(client, [pod for pod in pods if pod["metadata"].get("deletionTimestamp")])
     for pod in stuck:
-        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        with contextlib.suppress(NotFound, Conflict):
-            await client.delete(PODS, name_of(pod), namespace=key_of(pod).namespace, options=options)
+        await delete_if_present(client, PODS, pod, gracePeriodSeconds=0)
     return [pod for pod in pods if pod not in stuck]

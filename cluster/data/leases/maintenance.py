@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import NotFound
 from cluster.waiting import Wait
@@ -92,7 +92,4 @@ async def end(client: ApiClient, announcer: str) -> None:
 
 
 async def _read(client: ApiClient) -> Object | None:
-    try:
-        return await client.get(resources.CONFIG_MAPS, NAME, namespace=NAMESPACE)
-    except NotFound:
-        return None
+    return await get_or_none(client, resources.CONFIG_MAPS, NAME, NAMESPACE)

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from cluster.api.resources import SECRETS
 from cluster.api.storage.claims import is_bound_to
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient, delete_by_uid, get_or_none
 from cluster.data.applications.changes.claims import (
     delete_claim,
     former_name,
@@ -275,9 +275,8 @@ class StandbyStorage:
         await for_each([claim for claim in (await self.claims()).values() if not has_any(claim, points)], self.delete)
 
     async def delete(self, claim: Object) -> None:
-        options = {"preconditions": {"uid": claim["metadata"]["uid"]}}
         with contextlib.suppress(NotFound):
-            await self.client.delete(CLAIMS, name_of(claim), namespace=self.namespace, options=options)
+            await delete_by_uid(self.client, CLAIMS, claim)
 
     async def promote(self, copy: StandbyCopy, sequence: int, old: Sequence[Object], report: Report) -> None:
         """Make the copy the application's claims, which then continue the backup `sequence`. `old` are set aside."""

@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from itertools import islice
 
 from cluster.machinery.memo import MIB, Memo
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, has_condition
 
 BALANCED = "hanse.io/Balanced"
 """Condition of a Service whose address was assigned by the controller manager."""
@@ -70,9 +70,7 @@ def precedence(nodes: Iterable[Object]) -> list[str]:
     """Return the order in which nodes become contenders: ready ones first, scattered over pools and zones."""
 
     def rank(node: Object) -> tuple[bool, bytes]:
-        conditions = (node.get("status") or {}).get("conditions") or ()
-        is_ready = any(c.get("type") == "Ready" and c.get("status") == "True" for c in conditions)
-        return not is_ready, hashlib.sha256(node["metadata"]["name"].encode()).digest()
+        return not has_condition(node, "Ready"), hashlib.sha256(node["metadata"]["name"].encode()).digest()
 
     return [node["metadata"]["name"] for node in sorted(nodes, key=rank)]
 

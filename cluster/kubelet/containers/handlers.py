@@ -13,12 +13,12 @@ from cluster.kubelet.containers import http_get
 from cluster.kubelet.containers.environment import expand_all
 from cluster.kubelet.containers.grpc_health import health_error
 from cluster.kubelet.containers.http_get import BodyFailed, HttpFailed, PlainHttpResponse
-from cluster.kubelet.containers.probe_urls import host_and_port
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError
 from cluster.kubelet.size_budget import TooLarge
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial
+from cluster.net.families import host_and_port
 from cluster.net.grpc.errors import rpc_error
 
 MAX_OUTPUT = 10 * 1024

@@ -8,6 +8,8 @@ import re
 from typing import NamedTuple, Self
 from urllib.parse import quote, unquote_to_bytes
 
+from cluster.net.families import host_and_port
+
 _PARTS = re.compile(
     r"(?:(?P<scheme>[a-zA-Z][a-zA-Z0-9+.-]*):)?(?://(?P<authority>[^/?#]*))?"
     r"(?P<path>[^?#]*)(?P<query>\?[^#]*)?(?:#(?P<fragment>.*))?",
@@ -81,10 +83,6 @@ def action_url(scheme: str, host: str, port: int, path: str) -> Url:
         url = Url("", "", _escaped(path.encode()))
     rooted = f"/{url.path}" if url.path and not url.path.startswith("/") else url.path
     return Url(scheme.lower(), host_and_port(host, port), rooted, url.query)
-
-
-def host_and_port(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _escaped(path: bytes) -> str:

@@ -6,7 +6,6 @@ The result is a running container or `StartFailed`, whose reason appears in the 
 
 import asyncio
 import dataclasses
-import logging
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -50,8 +49,6 @@ from cluster.kubelet.volumes.image_volumes import mount_image
 from cluster.kubelet.volumes.volume import Volume, VolumeError
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import run_uninterrupted
-
-log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 10.0
 """Delay before retrying a container that could not be configured or created."""

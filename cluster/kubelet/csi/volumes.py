@@ -11,7 +11,6 @@ import asyncio
 import base64
 import contextlib
 import dataclasses
-import logging
 import weakref
 from collections.abc import Awaitable, Iterator, Mapping
 from functools import partial
@@ -52,8 +51,6 @@ from cluster.kubelet.volumes.volume import (
 )
 from cluster.machinery.objects import Object
 from cluster.process.atomic_file import sync_file_system
-
-log = logging.getLogger(__name__)
 
 DRIVER_OBJECTS = resources.named("csidrivers.storage.k8s.io")
 

@@ -11,9 +11,9 @@ import logging
 from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import monotonic
-from cluster.kubelet.pods.accessors import grace_period, is_terminal, uid_of
+from cluster.kubelet.pods.accessors import grace_period, is_terminal
 from cluster.kubelet.pods.predicates import Refusal
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.machinery.objects import Object, key_of
@@ -68,8 +68,7 @@ async def delete_replaced_pods(client: ApiClient, pods: Iterable[Object]) -> Non
     for pod in filter(_was_replaced, pods):
         namespace, name = key_of(pod)
         try:
-            options = {"preconditions": {"uid": uid_of(pod)}}
-            await client.delete(resources.PODS, name, namespace=namespace, options=options)
+            await delete_by_uid(client, resources.PODS, pod)
         except ApiError as error:
             log.warning("cannot delete pod %s/%s, which ended in a shutdown: %s", namespace, name, error)
 

@@ -11,11 +11,10 @@ from typing import NamedTuple
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, unix_time
 from cluster.kubelet.pods.accessors import all_containers
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import NotFound
 
 FRESH_SECONDS = 5.0
 """Cache lifetime, so that pods that start together share one read."""
@@ -85,12 +84,7 @@ class ApiObjects:
 
     async def read(self, reference: Reference) -> Object | None:
         """Read the object from the API, bypassing the cache. Raises ApiError."""
-        try:
-            obj: Object | None = await self._client.get(
-                reference.resource, reference.name, namespace=reference.namespace
-            )
-        except NotFound:
-            obj = None
+        obj = await get_or_none(self._client, reference.resource, reference.name, reference.namespace)
         self._cache[reference] = (monotonic(), obj)
         return obj
 

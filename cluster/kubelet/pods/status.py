@@ -28,7 +28,7 @@ from cluster.kubelet.pods.reported_runs import ALL_RESTARTING, LOST
 from cluster.kubelet.resources.requests_and_limits import qos_class
 from cluster.kubelet.resources.resize_status import RESIZE_CONDITIONS
 from cluster.kubelet.runtime.interface import Container, ContainerState
-from cluster.machinery.objects import Object, is_being_deleted
+from cluster.machinery.objects import Object, has_condition, is_being_deleted
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,17 +156,11 @@ def _account_for_lost(pod: Object, inits: Sequence[Object], apps: Sequence[Objec
     """
     begun = [s for s in inits if not _is_untouched(s)]
     started = inits[: inits.index(begun[-1]) + 1] if begun else inits[:1]
-    initialized = not inits or any(not _is_untouched(s) for s in apps) or _was_initialized(pod)
+    initialized = not inits or any(not _is_untouched(s) for s in apps) or has_condition(pod, "Initialized")
     for status in (*started, *(apps if initialized else ())):
         if "terminated" not in status["state"]:
             status["state"] = {"terminated": dict(LOST)}
             status["started"] = status["ready"] = False
-
-
-def _was_initialized(pod: Object) -> bool:
-    """Return whether the pod's last status had the condition Initialized."""
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return any(c["type"] == "Initialized" and c["status"] == "True" for c in conditions)
 
 
 def _default_waiting(pod: Object) -> Waiting:
@@ -329,7 +323,9 @@ def _incomplete(pod: Object, inits: Sequence[Object]) -> list[str]:
 
 def _incomplete_for_condition(pod: Object, inits: Sequence[Object], apps: Sequence[Object]) -> list[str]:
     """Like `_incomplete`, but a pod stays initialized when its init containers run again."""
-    return [] if _was_initialized(pod) or any(not _is_untouched(s) for s in apps) else _incomplete(pod, inits)
+    return (
+        [] if has_condition(pod, "Initialized") or any(not _is_untouched(s) for s in apps) else _incomplete(pod, inits)
+    )
 
 
 def _conditions(

@@ -9,6 +9,7 @@ import contextlib
 from pathlib import Path
 
 from cluster.api import resources
+from cluster.client.rest import delete_by_uid
 from cluster.kubelet.containers.stop import Recorder, stop_all
 from cluster.kubelet.pods.accessors import grace_period, log_directory, uid_of
 from cluster.kubelet.pods.observed_state import PodView
@@ -77,7 +78,5 @@ async def confirm_deletion(node: NodeContext, pod: Object, status: Object) -> No
     node.statuses.forget(uid_of(pod))
     if node.client is None:
         return
-    metadata = pod["metadata"]
-    options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid_of(pod)}}
     with contextlib.suppress(NotFound):
-        await node.client.delete(resources.PODS, metadata["name"], namespace=metadata["namespace"], options=options)
+        await delete_by_uid(node.client, resources.PODS, pod, gracePeriodSeconds=0)

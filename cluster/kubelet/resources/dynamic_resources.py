@@ -15,7 +15,7 @@ import orjson
 from google.protobuf.message import DecodeError
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.kubelet.generated import dra_pb2 as api
 from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.resources.device_health import UNKNOWN, DriverHealth
@@ -196,10 +196,7 @@ class DynamicResources:
     async def _read(self, namespace: str, name: str) -> Object | None:
         if self._client is None:
             return None
-        try:
-            return await self._client.get(RESOURCE_CLAIMS, name, namespace=namespace)
-        except NotFound:
-            return None
+        return await get_or_none(self._client, RESOURCE_CLAIMS, name, namespace)
 
     def _track(self, claim: Object, drivers: set[str], pod: str) -> PreparedClaim:
         metadata = claim["metadata"]

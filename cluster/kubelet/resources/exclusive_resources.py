@@ -6,7 +6,6 @@ unless the kubelet configuration enables a policy.
 """
 
 import asyncio
-import logging
 import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -30,8 +29,6 @@ from cluster.kubelet.resources.memory_manager import Block, MemoryManager
 from cluster.kubelet.resources.numa_hints import NONE, NOWHERE, Hint, Nodes, merge
 from cluster.kubelet.resources.requests_and_limits import amounts, is_extended, pod_requests
 from cluster.machinery.objects import Object
-
-log = logging.getLogger(__name__)
 
 Managers = tuple[CpuManager | None, MemoryManager | None]
 

@@ -5,10 +5,11 @@ CPU is in millicores; other resources are in bytes or counts.
 """
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
 from cluster.api import qos
+from cluster.api.pod_totals import add, containers_total
 from cluster.kubelet.pods.accessors import ContainerKind, app_containers, init_containers, is_critical
 from cluster.kubelet.runtime.interface import LinuxResources
 from cluster.machinery.objects import Object
@@ -53,39 +54,19 @@ def limits_of(container: Object) -> Amounts:
     return amounts((container.get("resources") or {}).get("limits"))
 
 
-def _aggregate(pod: Object, amounts_of_container: Callable[[Object], Amounts]) -> Amounts:
-    """
-    Return the sum over all containers, or the peak of the init phase if that is higher.
-
-    Sidecars run alongside every container that starts after them. Source: k8s.io/component-helpers/resource.
-    """
-    total: Amounts = {}
-    for container in app_containers(pod):
-        _add(total, amounts_of_container(container.spec))
-    sidecars: Amounts = {}
-    peak: Amounts = {}
-    for container in init_containers(pod):
-        own = amounts_of_container(container.spec)
-        if container.kind is ContainerKind.SIDECAR:
-            _add(sidecars, own)
-            _raise_to(peak, sidecars)
-        else:
-            _raise_to(peak, _sum(sidecars, own))
-    _add(total, sidecars)
-    _raise_to(total, peak)
-    return total
-
-
 def pod_requests(pod: Object) -> Amounts:
     """Return the pod's effective requests, including overhead."""
-    total = {**_aggregate(pod, requests_of), **amounts((pod["spec"].get("resources") or {}).get("requests"))}
-    _add(total, amounts(pod["spec"].get("overhead")))
+    total = {
+        **containers_total(pod["spec"], requests_of),
+        **amounts((pod["spec"].get("resources") or {}).get("requests")),
+    }
+    add(total, amounts(pod["spec"].get("overhead")))
     return total
 
 
 def stated_limits(pod: Object) -> Amounts:
     """Return the combined limits that are set in the pod."""
-    return {**_aggregate(pod, limits_of), **amounts((pod["spec"].get("resources") or {}).get("limits"))}
+    return {**containers_total(pod["spec"], limits_of), **amounts((pod["spec"].get("resources") or {}).get("limits"))}
 
 
 def qos_class(pod: Object) -> str:
@@ -129,7 +110,7 @@ def _memory_left_over(pod: Object) -> int:
     pod_level = amounts((pod["spec"].get("resources") or {}).get("requests")).get("memory", 0)
     if not pod_level:
         return 0
-    return (pod_level - _aggregate(pod, requests_of).get("memory", 0)) // len(
+    return (pod_level - containers_total(pod["spec"], requests_of).get("memory", 0)) // len(
         [*app_containers(pod), *init_containers(pod)]
     )
 
@@ -182,22 +163,8 @@ def pod_limits(pod: Object) -> Amounts:
     }
 
 
-def _add(total: Amounts, more: Mapping[str, int]) -> None:
-    for name, amount in more.items():
-        total[name] = total.get(name, 0) + amount
-
-
-def _raise_to(total: Amounts, least: Mapping[str, int]) -> None:
-    for name, amount in least.items():
-        total[name] = max(total.get(name, 0), amount)
-
-
-def _sum(*parts: Mapping[str, int]) -> Amounts:
-    total: Amounts = {}
-    for part in parts:
-        _add(total, part)
-    return total
-
-
 def total_requests(pods: Iterable[Object]) -> Amounts:
-    return _sum(*(pod_requests(pod) for pod in pods))
+    total: Amounts = {}
+    for pod in pods:
+        add(total, pod_requests(pod))
+    return total

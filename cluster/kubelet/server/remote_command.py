@@ -11,7 +11,6 @@ Clients that use SPDY themselves (older kubectl, port-forward) are proxied byte 
 import asyncio
 import base64
 import contextlib
-import logging
 from dataclasses import dataclass
 from typing import Any
 
@@ -22,8 +21,6 @@ from aiohttp import web
 from cluster.kubelet.server.spdy import SpdyClient, read_frame, upgrade
 from cluster.kubelet.server.spdy_status import CUT_OFF, StatusGuard
 from cluster.net.streams import GRACE_SECONDS, ClientGone, close_soon
-
-log = logging.getLogger(__name__)
 
 PROTOCOLS = (
     "v5.channel.k8s.io",

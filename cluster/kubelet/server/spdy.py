@@ -18,7 +18,6 @@ from cluster.net.streams import close_soon
 
 SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY = 1, 2, 3, 6, 7
 FLAG_FIN = 1
-MAX_FRAME = 1 << 24
 CHUNK = 32 * 1024
 
 # The preset zlib dictionary for header compression: common names, each with its length, then values. It is a protocol

@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
 from cluster.data.leases import fences, maintenance
 from cluster.data.leases.fences import Fence, config_map_with, fences_in
@@ -90,10 +90,7 @@ class MemberLink:
                 is_needed.set()
 
     async def _get(self, name: str) -> Object | None:
-        try:
-            return await self._member.get(resources.CONFIG_MAPS, name, namespace=fences.NAMESPACE)
-        except NotFound:
-            return None
+        return await get_or_none(self._member, resources.CONFIG_MAPS, name, fences.NAMESPACE)
 
     async def _delete(self, config_map: Object) -> None:
         metadata = config_map["metadata"]

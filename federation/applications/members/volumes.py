@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from cluster.api.resources import PODS, SECRETS
 from cluster.api.storage.claims import is_bound_to
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient, delete_if_present, get_or_none
 from cluster.data.applications.changes.claims import VOLUMES, former_name, retained_copy, set_aside, volume_of
 from cluster.data.applications.changes.rebinding import advance_rebinding, rebindable_volume
 from cluster.data.applications.changes.saved_objects import SavedObjects, restore_objects, saved_form
@@ -18,7 +18,7 @@ from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS, FEDERATION, STANDBY
 from cluster.data.waiting import wait_until
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of, name_of
-from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
+from cluster.machinery.status_errors import AlreadyExists
 from federation.api.records.state import DeletedClaim
 from federation.membership.retention.kept_volumes import RECLAIM_POLICY, kept_objects, release_patch
 from federation.membership.retention.marks import is_managed, is_retained
@@ -41,9 +41,7 @@ async def end_pods_of(member: ApiClient, claims: Iterable[Object]) -> None:
             for pod in await list_all(member, PODS, namespace):
                 is_running = pod["spec"].get("nodeName") and not pod["metadata"].get("deletionTimestamp")
                 if is_running and name in mounted_claims(pod).values():
-                    options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-                    with contextlib.suppress(NotFound, Conflict):
-                        await member.delete(PODS, name_of(pod), namespace=namespace, options=options)
+                    await delete_if_present(member, PODS, pod)
 
 
 async def restore_kept(member: ApiClient, objects: Sequence[Object], saved: Collection[SavedObjects]) -> list[str]:

@@ -7,7 +7,7 @@ The status and the operations ask the same question.
 import asyncio
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.contents import is_lost
 from cluster.data.applications.inventory import InventoryReader, why_not_ready
 from cluster.data.applications.selection import list_all
@@ -15,7 +15,6 @@ from cluster.data.applications.workloads import is_using, mounted_claims
 from cluster.data.applications.writers import is_spawned
 from cluster.data.standbys.scheduling import SiteReader, why_cannot_start
 from cluster.machinery.objects import is_ready, name_of
-from cluster.machinery.status_errors import NotFound
 from cluster.problems import Problem
 from federation.api.records.reasons import Reason
 from federation.api.records.state import DataState
@@ -100,11 +99,7 @@ async def read_replica(member: ApiClient, state: DataState, situation: Situation
 
 
 async def _exists(member: ApiClient, kind: str, name: str, namespace: str) -> bool:
-    try:
-        await member.get(resources.named(f"{kind.lower()}s"), name, namespace=namespace)
-    except NotFound:
-        return False
-    return True
+    return await get_or_none(member, resources.named(f"{kind.lower()}s"), name, namespace) is not None
 
 
 async def _lacks_storage(

@@ -1,16 +1,15 @@
 """Marks the claims that have writes which the application lacks, and tidies the clusters that it has left."""
 
 import asyncio
-import contextlib
 from collections.abc import Collection, Iterable
 
 from cluster.api.resources import PODS
+from cluster.client.rest import delete_if_present
 from cluster.data.applications.inventory import Inventory, InventoryReader
 from cluster.data.applications.operated_claims import is_operated_by
 from cluster.data.applications.selection import list_all
 from cluster.data.kinds import CLAIMS, SCHEDULES
-from cluster.machinery.objects import Object, name_of
-from cluster.machinery.status_errors import Conflict, NotFound
+from cluster.machinery.objects import name_of
 from federation.api.records.state import DataState
 from federation.api.refs import Ref
 from federation.applications.decisions.pacing import shared_pause
@@ -96,9 +95,7 @@ class MarkKeptClaims(Job):
         """Remove the terminating Pods whose end no kubelet confirms. They would keep their claims from a restore."""
         for pod in inventory.pods:
             if pod["metadata"].get("deletionTimestamp") and pod["spec"].get("nodeName") in inventory.dead_nodes:
-                options: Object = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-                with contextlib.suppress(NotFound, Conflict):
-                    await self.member.delete(PODS, name_of(pod), namespace=self.key.namespace, options=options)
+                await delete_if_present(self.member, PODS, pod, gracePeriodSeconds=0)
 
     async def _delete_forgotten_drill(self, state: DataState) -> None:
         """Delete a Drill that an earlier federation has created, or this one before its store was restored."""

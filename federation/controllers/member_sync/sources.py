@@ -5,7 +5,6 @@ Shared by all syncs in a process. Each change is read once and dispatched to the
 """
 
 import asyncio
-import logging
 import math
 from collections.abc import Iterator
 from typing import Protocol
@@ -27,8 +26,6 @@ from federation.caches.templates import MAX_BACKOFF, Change, Templates
 from federation.placement.assignments import clusters_of, references_cluster
 from federation.placement.policies import OverridePolicy, override_policy_of, overrides_for
 from federation.placement.workloads import BACKUP_SCHEDULE
-
-log = logging.getLogger(__name__)
 
 PRIORITY_SECONDS = 5.0
 """Seconds for which an object that a user changed has priority, including resulting Placement changes."""

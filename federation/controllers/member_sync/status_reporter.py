@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 from cluster.client.controller import run_workers
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Key, Object, key_of
@@ -145,10 +145,7 @@ class StatusReporter:
 
     async def _read(self, home: Key) -> Object | None:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
-        try:
-            return await self.client.get(resource, home.name, namespace=home.namespace)
-        except NotFound:
-            return None
+        return await get_or_none(self.client, resource, home.name, home.namespace)
 
     # Cache.
 

@@ -187,11 +187,6 @@ class PlacementController:
         self._started = False
         sources.placements.add_handler(None, self._on_status_update)
 
-    @property
-    def idle(self) -> bool:
-        """Whether all known changes are processed, not counting delayed work."""
-        return self._started and not len(self.queue) and not self.queue.working
-
     async def run(self) -> None:
         """Wait for all informers to sync, then reconcile until cancelled."""
         await self._sources.templates.wait_synced()

@@ -6,7 +6,6 @@ aggregation logic is in federation.placement.status.aggregate.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Collection
 
 from cluster.client.controller import run_workers
@@ -24,8 +23,6 @@ from federation.placement.assignments import references_cluster
 from federation.placement.status.aggregate import SUMMED, Reported, aggregate
 from federation.placement.status.extra_replicas import without_extra_replicas
 from federation.placement.status.rollout_progress import outdated_clusters, with_progress, without_updated_pods
-
-log = logging.getLogger(__name__)
 
 WORKERS = 8
 CACHE_LAG_SECONDS = 2.0  # seconds after which the cache is expected to include a status write

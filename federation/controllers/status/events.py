@@ -8,7 +8,7 @@ The same Placement always yields the same Events with the same names.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 from cluster.wording import pluralize
 from federation.api.records.state import DataState
 from federation.applications.status.losses import describe_restore
@@ -150,7 +150,7 @@ def _data_events(placement: Object, state: DataState) -> Iterator[EventEntry]:
 
 def _problem_events(placement: Object) -> Iterator[EventEntry]:
     spec, at = placement["spec"], _last_write_time(placement)
-    since = _applied_since(placement) or at
+    since = (condition_of(placement, "Applied").get("lastTransitionTime") or "") or at
     for entry in (placement.get("status") or {}).get("clusters") or ():
         if entry.get("state") in _BAD_STATES:
             yield EventEntry(
@@ -182,10 +182,3 @@ def _last_write_time(placement: Object) -> str:
     times = [entry.get("time") for entry in metadata.get("managedFields") or () if not entry.get("subresource")]
     latest: str = max((time for time in times if time), default=metadata["creationTimestamp"])
     return latest
-
-
-def _applied_since(placement: Object) -> str:
-    for condition in (placement.get("status") or {}).get("conditions") or ():
-        if condition["type"] == "Applied":
-            return str(condition.get("lastTransitionTime") or "")
-    return ""

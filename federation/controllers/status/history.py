@@ -15,13 +15,12 @@ from cluster.api import resources
 from cluster.api.resources import DEPLOYMENTS, REPLICA_SETS, Resource
 from cluster.client.controller import Requeue, run_workers
 from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_if_present
 from cluster.client.workqueue import WorkQueue
 from cluster.client.written_versions import WrittenVersions
 from cluster.machinery.json_values import json_equal
 from cluster.machinery.objects import Object
 from cluster.machinery.patches import merge_patch
-from cluster.machinery.status_errors import NotFound
 from federation.api.owners import COLLECTED
 from federation.api.refs import Ref
 from federation.controllers.status.controller import changes
@@ -90,7 +89,7 @@ class RevisionHistory:
             if record["metadata"]["ownerReferences"][0]["uid"] == uid:
                 records.append(record)
             else:
-                await self._delete(resource, record)
+                await delete_if_present(self._client, resource, record)
         if owner is None or uid is None:
             self._written.forget(str(ref))
             return None
@@ -102,7 +101,7 @@ class RevisionHistory:
         await self._record(ref, resource, owner, wanted, current, old)
         surplus = max(0, len(old) - owner["spec"].get("revisionHistoryLimit", DEFAULT_LIMIT))
         for record in old[:surplus]:
-            await self._delete(resource, record)
+            await delete_if_present(self._client, resource, record)
         if resource is REPLICA_SETS:
             for record in old[surplus:]:
                 await self._retire(ref, owner, record)
@@ -163,14 +162,6 @@ class RevisionHistory:
         return await self._client.patch(
             resource, metadata["name"], named, namespace=metadata["namespace"], subresource=subresource
         )
-
-    async def _delete(self, resource: Resource, record: Object) -> None:
-        metadata = record["metadata"]
-        uid = {"preconditions": {"uid": metadata["uid"]}}
-        try:
-            await self._client.delete(resource, metadata["name"], namespace=metadata["namespace"], options=uid)
-        except NotFound:
-            log.debug("%s %s was already deleted", resource.kind, metadata["name"])
 
 
 def controller_revision_of(owner: Object) -> Object:

@@ -6,7 +6,7 @@ from cluster.client.controller import Controller
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, condition_of, key_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from federation.api.resources import KIND_RULES
@@ -56,8 +56,7 @@ def accepted_condition(rule: Object, error: str, now: dt.datetime) -> Object | N
     status, reason = ("False", "NotUsable") if error else ("True", "Usable")
     generation = rule["metadata"].get("generation")
     wanted = {"type": ACCEPTED, "status": status, "reason": reason, "message": error[:_MESSAGE]}
-    known = (rule.get("status") or {}).get("conditions") or ()
-    before: Object = next((condition for condition in known if condition["type"] == ACCEPTED), {})
+    before = condition_of(rule, ACCEPTED)
     if all(before.get(name) == value for name, value in wanted.items()):
         return None if before.get("observedGeneration") == generation else before | {"observedGeneration": generation}
     since = before.get("lastTransitionTime") if before.get("status") == status else format_time(now)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, condition_of, name_of
 from cluster.problems import Problem
 from federation.membership.cluster_status import credential_problem, is_locked_out
 from federation.membership.health import SUSPECT, UNREACHABLE, Health
@@ -14,28 +14,23 @@ CONFIRMED_LOST = "federation.hanse.io/confirmed-lost"
 """Cluster annotation: the start of the outage that an administrator has confirmed. It says nothing about later ones."""
 
 
-def _condition(cluster: Object, kind: str) -> Object:
-    conditions = (cluster.get("status") or {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition["type"] == kind), {})
-
-
 def _phase(cluster: Object) -> str:
     return str((cluster.get("status") or {}).get("phase") or "")
 
 
 def is_isolated_from(cluster: Object) -> bool:
-    return _condition(cluster, "Isolated").get("status") == "True"
+    return condition_of(cluster, "Isolated").get("status") == "True"
 
 
 def outage_start(cluster: Object) -> str:
     """Return when the member became Unreachable, or an empty string if it is not."""
-    return str(_condition(cluster, "Ready").get("lastTransitionTime") or "") if _phase(cluster) == UNREACHABLE else ""
+    return str(condition_of(cluster, "Ready").get("lastTransitionTime") or "") if _phase(cluster) == UNREACHABLE else ""
 
 
 def confirmable_start(cluster: Object) -> str:
     """Return since when the member may be lost, or an empty string. In a lockout, a stranger may be answering."""
     if is_locked_out(cluster):
-        return str(_condition(cluster, "Ready").get("lastTransitionTime") or "")
+        return str(condition_of(cluster, "Ready").get("lastTransitionTime") or "")
     return outage_start(cluster)
 
 
@@ -77,7 +72,7 @@ def _holds_of_unreachable(cluster: Object, isolated: Sequence[Object]) -> Iterat
     if isolated:  # it also holds the members that were lost earlier
         lost = [name_of(other) for other in isolated if _phase(other) == UNREACHABLE and not credential_problem(other)]
         command = f"federate confirm-lost {' '.join(lost)}" if lost else _eviction(name)
-        yield Problem("Isolated", _condition(isolated[0], "Isolated").get("message") or "", command, subject=name)
+        yield Problem("Isolated", condition_of(isolated[0], "Isolated").get("message") or "", command, subject=name)
     for remedy in cluster["status"].get("remedies") or ():
         if remedy.get("failover") == SUSPEND and not remedy["name"].startswith(WINDOW):  # that one ends by itself
             message = f"ClusterRemedy {remedy['name']} suspends its failover"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from cluster.api import resources
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
 from cluster.data.leases import fences, maintenance
 from cluster.machinery.status_errors import Conflict, NotFound
@@ -61,11 +61,7 @@ async def check_claim(federation: ApiClient, member: ApiClient, claim: Claim, *,
 
 
 async def _has_account(member: ApiClient) -> bool:
-    try:
-        await member.get(resources.SERVICE_ACCOUNTS, ACCOUNT, namespace=SYSTEM_NAMESPACE)
-    except NotFound:
-        return False
-    return True
+    return await get_or_none(member, resources.SERVICE_ACCOUNTS, ACCOUNT, SYSTEM_NAMESPACE) is not None
 
 
 async def revoke_tokens(member: ApiClient) -> None:

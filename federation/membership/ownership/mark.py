@@ -11,7 +11,7 @@ from datetime import datetime
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.data.leases import federation_trust
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 from cluster.machinery.status_errors import Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -115,11 +115,8 @@ def is_behind(cluster: Object, mark: Mark | None) -> bool:
 
 def hold_of(cluster: Object) -> Object | None:
     """Return the Cluster's condition that reports that nothing is written to the member, if it has one."""
-    conditions = (cluster.get("status") or {}).get("conditions") or ()
-    held = (condition for condition in conditions if condition["type"] == HOLD_CONDITION)
-    return next(
-        (condition for condition in held if condition.get("reason") in (STORE_IS_OLDER, OTHER_FEDERATION)), None
-    )
+    held = condition_of(cluster, HOLD_CONDITION)
+    return held if held.get("reason") in (STORE_IS_OLDER, OTHER_FEDERATION) else None
 
 
 async def set_sequence(federation: ApiClient, cluster: Object, sequence: int) -> Object:

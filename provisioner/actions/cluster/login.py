@@ -11,13 +11,13 @@ from cluster.api import resources
 from cluster.api.problems.kinds import CLUSTER_PROBLEMS
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
+from cluster.client.service_accounts import binding, entry, issue_token, role
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from provisioner.errors import HostUnreachableError
 from provisioner.state import ClusterHome
 
 NAMESPACE = "kube-system"
-_RBAC = "rbac.authorization.k8s.io"
 _READS = ["get", "list", "watch"]
 _VIEWER = "ui-viewer"
 _BEYOND_NAMESPACES = [
@@ -67,18 +67,11 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
         view: Grant read-only access without Secrets instead of cluster-admin.
     """
     account = _VIEWER if view else "ui-admin"
-    request = {
-        "apiVersion": "authentication.k8s.io/v1",
-        "kind": "TokenRequest",
-        "spec": {"expirationSeconds": hours * 3600},
-    }
     try:
         async with ApiClient.from_kubeconfig(home.kubeconfig) as api:
             for resource, obj in _objects(account, view=view):
                 await api.apply(resource, obj, field_manager="provision")
-            response = await api.create(
-                resources.SERVICE_ACCOUNTS, request, namespace=NAMESPACE, name=account, subresource="token"
-            )
+            status = await issue_token(api, NAMESPACE, account, hours * 3600)
     except (ApiError, TimeoutError) as error:
         raise HostUnreachableError(
             f"cannot get a web UI token from cluster {home.name}",
@@ -86,27 +79,13 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
             next_step=f"`provision status {home.name}` shows which API servers are reachable.",
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
-    return Login(
-        f"{server}/ui/", response["status"]["token"], response["status"]["expirationTimestamp"], home.pki / "ca.crt"
-    )
+    return Login(f"{server}/ui/", status["token"], status["expirationTimestamp"], home.pki / "ca.crt")
 
 
 def _objects(account: str, *, view: bool) -> list[tuple[resources.Resource, Object]]:
     metadata = {"name": account, "namespace": NAMESPACE}
-    objects: list[tuple[resources.Resource, Object]] = [
-        (resources.SERVICE_ACCOUNTS, {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata})
-    ]
-    roles = ["view", _VIEWER] if view else ["cluster-admin"]
-    if view:
-        role = {"kind": "ClusterRole", "metadata": {"name": _VIEWER}, "rules": _BEYOND_NAMESPACES}
-        objects.append((resources.named(f"clusterroles.{_RBAC}"), {"apiVersion": f"{_RBAC}/v1", **role}))
-    for role_name in roles:
-        binding = {
-            "apiVersion": f"{_RBAC}/v1",
-            "kind": "ClusterRoleBinding",
-            "metadata": {"name": f"{account}:{role_name}"},
-            "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": role_name},
-            "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": NAMESPACE}],
-        }
-        objects.append((resources.named(f"clusterrolebindings.{_RBAC}"), binding))
-    return objects
+    subject = {"kind": "ServiceAccount", **metadata}
+    own_roles = [role({"name": _VIEWER}, _BEYOND_NAMESPACES)] if view else []
+    names = ["view", _VIEWER] if view else ["cluster-admin"]
+    bindings = [binding({"name": f"{account}:{name}"}, "ClusterRole", name, subject) for name in names]
+    return [entry(resources.SERVICE_ACCOUNTS, metadata), *own_roles, *bindings]

@@ -7,7 +7,6 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.api import resources
-from cluster.client.expectations import Expectations
 from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.endpoints.endpoint_slice import MAX_ENDPOINTS, plan_slices
 from cluster.controller_manager.endpoints.endpoints import plan_subsets
@@ -100,21 +99,6 @@ def test_stale_cache_is_not_trusted_until_it_shows_the_write() -> None:
     written.wrote("rs", pods, {"metadata": {"resourceVersion": "13"}})
     now[0] = 301.0
     assert written.seen("rs"), "a store that went back must not stop the controller for ever"
-
-
-def test_expectations_are_met_by_events_or_by_timeout() -> None:
-    now = [0.0]
-    expectations = Expectations(lambda: now[0])
-    expectations.expect("rs", creates=2, deletes={"u1"})
-    expectations.created("rs")
-    expectations.deleted("rs", "u1")
-    assert not expectations.met("rs")
-    expectations.created("rs")
-    assert expectations.met("rs")
-
-    expectations.expect("rs", creates=1)
-    now[0] = 301.0
-    assert expectations.met("rs"), "an event that never comes must not stop the controller for ever"
 
 
 def test_templates_that_differ_only_in_empty_fields_are_equal() -> None:

@@ -5,7 +5,6 @@ import pathlib
 import pytest
 
 from cluster.api import versions
-from inventory import faults
 from inventory.errors import InvalidInventoryError
 from inventory.field import fields_of
 from inventory.load import load_cluster
@@ -101,10 +100,3 @@ def test_default_kubernetes_version_matches_the_apiserver() -> None:
     field = fields_of(ClusterSpec)["kubernetes_version"]
 
     assert (field.choices, field.default) == (versions.SUPPORTED, versions.NEWEST)
-
-
-def test_errors_can_be_caught_by_their_former_names() -> None:
-    with pytest.raises(faults.DescriptionError) as caught:
-        load_cluster("hosts: 3", "f")
-
-    assert [type(error) for error in caught.value.faults] == [faults.Fault]

@@ -21,7 +21,6 @@ from cluster.machinery.field_errors import FieldError
         (field_errors.too_long("a", 1), "a: Too long: may not be more than 1 byte"),
         (field_errors.too_many("a", 3, 2), "a: Too many: 3: must have at most 2 items"),
         (field_errors.type_invalid("a", "string", "must be a number"), 'a: Invalid value: "string": must be a number'),
-        (field_errors.internal("a", "broken"), "a: Internal error: broken"),
     ],
 )
 def test_error_messages(error: FieldError, text: str) -> None:

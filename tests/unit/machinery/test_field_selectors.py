@@ -31,12 +31,3 @@ def test_exact_value_is_found_for_an_index() -> None:
 def test_malformed_selector_is_a_bad_request(text: str) -> None:
     with pytest.raises(BadRequest):
         FieldSelector.parse(text)
-
-
-def test_unknown_field_names_the_known_ones() -> None:
-    with pytest.raises(BadRequest) as rejected:
-        FieldSelector.parse("data.k=1").require_known(("metadata.name", "metadata.namespace"))
-
-    assert rejected.value.message == (
-        '"data.k" is not a known field selector: only "metadata.name", "metadata.namespace"'
-    )

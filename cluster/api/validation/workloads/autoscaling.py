@@ -211,11 +211,3 @@ def _check_scaling_policy(path: str, policy: Object) -> Errors:
         detail = f"must be less than or equal to {_MAX_PERIOD_SECONDS}"
         errors.append(field_errors.invalid(f"{path}.periodSeconds", period, detail))
     return errors
-
-
-def check_scale(scale: Object) -> Errors:
-    """Validate a Scale object."""
-    replicas = mapping(scale, "spec").get("replicas") or 0
-    if replicas >= 0:
-        return []
-    return [field_errors.invalid("spec.replicas", replicas, "must be greater than or equal to 0")]

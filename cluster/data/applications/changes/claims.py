@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 from cluster.api.quota import is_terminal
 from cluster.api.resources import PODS, named
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient, delete_if_present, get_or_none
 from cluster.clock import utc_now
 from cluster.data import kinds
 from cluster.data.applications.changes.rebinding import rebind, rebindable_volume
@@ -102,9 +102,7 @@ async def _delete_finished_pods(client: ApiClient, claim: Object) -> None:
     namespace, name = key_of(claim)
     for pod in await list_all(client, PODS, namespace):
         if is_terminal(pod) and name in mounted_claims(pod).values():
-            with contextlib.suppress(NotFound, Conflict):
-                options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-                await client.delete(PODS, name_of(pod), namespace=namespace, options=options)
+            await delete_if_present(client, PODS, pod)
 
 
 def retained_copy(claim: Object, name: str, why: str) -> Object:

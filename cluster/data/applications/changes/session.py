@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Iterable
 import msgspec
 
 from cluster.api.resources import LEASES, PODS
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import monotonic, utc_now
 from cluster.data.applications.changes.stopping import resume_workloads, stop_workloads
 from cluster.data.applications.dead_nodes import abandon_pods, pods_on_dead_nodes
@@ -168,8 +168,7 @@ class Session:
     async def _end(self) -> None:
         await self.resume()
         await self.delete_pods(wait=False)
-        options = {"preconditions": {"uid": self._lease["metadata"]["uid"]}}
-        await self.client.delete(LEASES, self.name, namespace=self.namespace, options=options)
+        await delete_by_uid(self.client, LEASES, self._lease)
 
     async def _keep_renewed(self) -> None:
         while True:

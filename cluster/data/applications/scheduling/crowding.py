@@ -6,13 +6,12 @@ database away with its anti-affinity. The front end could run elsewhere, but no 
 """
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from cluster.api.resources import PODS
-from cluster.client.rest import ApiClient
+from cluster.client.rest import ApiClient, delete_if_present
 from cluster.clock import monotonic
 from cluster.data.applications.scheduling.layout import Site, find_layout, possible_nodes
 from cluster.data.applications.scheduling.placing import read_site, read_storage
@@ -21,7 +20,7 @@ from cluster.data.applications.workloads import mounted_claims
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS, SESSION
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
-from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
 
@@ -91,6 +90,4 @@ class Crowding:
         bound = {name_of(claim): claim for claim in claims if claim["spec"].get("volumeName")}
         for pod in pods_in_the_way(site, namespace, possible_nodes(site, await read_storage(client), bound)):
             log.info("deleting Pod %s, which keeps another Pod from the node of its volume", key_of(pod))
-            options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-            with contextlib.suppress(Conflict, NotFound):
-                await client.delete(PODS, name_of(pod), namespace=namespace, options=options)
+            await delete_if_present(client, PODS, pod)

@@ -4,7 +4,7 @@ import contextlib
 import datetime as dt
 
 from cluster.api.resources import NAMESPACES
-from cluster.client.rest import ApiClient, get_or_none
+from cluster.client.rest import ApiClient, delete_if_present, get_or_none
 from cluster.data.applications.changes.claims import VOLUMES, volume_of
 from cluster.data.applications.selection import list_all, read_application
 from cluster.data.backups.isolation.objects import namespace_for
@@ -65,6 +65,4 @@ async def delete_namespace(client: ApiClient, namespace: Object) -> None:
         is_own = volume is not None and name_of(volume).endswith(uid) and volume["spec"]["claimRef"].get("uid") == uid
         if volume is not None and is_own and volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
             await client.patch(VOLUMES, name_of(volume), {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
-    with contextlib.suppress(NotFound, Conflict):
-        options = {"preconditions": {"uid": namespace["metadata"]["uid"]}}
-        await client.delete(NAMESPACES, name_of(namespace), options=options)
+    await delete_if_present(client, NAMESPACES, namespace)

@@ -24,11 +24,11 @@ def request() -> AdmissionRequest:
         (["object.spec.nodeName == 'n1'", "oldObject == null"], "Fail", Match(True)),
         (["request.userInfo.username == 'ann' && 'dev' in request.userInfo.groups"], "Fail", Match(True)),
         (["request.resource.resource == 'pods' && request.operation == 'CREATE'"], "Fail", Match(True)),
-        (["true", "request.namespace != 'ns'"], "Fail", Match(False, failed_condition="c1")),
+        (["true", "request.namespace != 'ns'"], "Fail", Match(False)),
         ([BROKEN], "Fail", Match(False, error=WHY)),
         ([BROKEN], "Ignore", Match(False)),
         ([BROKEN, BROKEN], "Fail", Match(False, error=WHY)),
-        ([BROKEN, "false"], "Fail", Match(False, failed_condition="c1")),
+        ([BROKEN, "false"], "Fail", Match(False)),
     ],
 )
 async def test_all_conditions_must_be_true(expressions: list[str], policy: str, wanted: Match) -> None:
