@@ -154,7 +154,7 @@ async def read_status(run: Run, *, hosts_only: bool = False) -> ClusterStatus:
     listed = ProblemList([], "")
     if home.kind == CLUSTER and not old_version:
         listed = ProblemList([], f"Unknown: {NO_API}.")
-        if nodes is not None:
+        if nodes is not None or (healthy and not run.spec.with_role(Role.NODE)):
             listed = await read_list(run, CHECKS_TIMEOUT, may_wait=healthy and not holder)
     problems, data = [each for each in listed.problems if not (hosts_only and is_namespaced(each))], _Data()
     if nodes is not None and not hosts_only:

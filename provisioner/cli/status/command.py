@@ -46,7 +46,7 @@ def status(
     until: dt.datetime | None,
     as_json: bool,
 ) -> None:
-    """Show the hosts, the cluster's problems, and what to do about them."""
+    """Show the hosts, the problems and what to do."""
     is_named = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
     if everything and (is_named or findings or hosts_only):
         raise click.UsageError("--all cannot be combined with a name, --hosts or --acknowledge")
