@@ -24,7 +24,7 @@ from cluster.wording import printable
 NEW, NOT_CHECKED = "New", "NotChecked"
 """The reasons of a claim whose condition is not due yet, and of one whose condition is missing or too old."""
 OVERDUE = OUTDATED + dt.timedelta(seconds=30)
-"""The controller writes the time of a replica only every 15 seconds. The web UI has the same limit."""
+"""The controller writes the time of a replica only every 15 seconds."""
 WAITS, WAIT_SECONDS = "ClaimWaitsForNode", 300.0
 """The problem of a claim whose node is down, and when it is sent. A promotion or a reboot takes less."""
 

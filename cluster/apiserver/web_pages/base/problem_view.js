@@ -45,7 +45,7 @@ export class ProblemView {
   #item(problem, details = []) {
     const { about, acknowledged, reason, cause = "" } = problem;
     const name = foreign(about ? about.name || about.kind : problem.subject || spelled(reason), 253);
-    const place = [about?.name && about.kind, about?.namespace, spelled(cause || reason)].filter(Boolean).join(" · ");
+    const place = [about?.name && about.kind, about?.kind !== "Namespace" && about?.namespace, spelled(cause || reason)].filter(Boolean).join(" · ");
     return el("li", { "data-key": problem.key, "data-tone": problem.tone, "data-reason": reason, "data-cause": cause, "data-about": about && named(about) },
       el("p", { class: "problem-head" }, el("strong", {}, about ? this.link(about, name) : name), el("span", { class: "hint" }, foreign(place)),
         el("span", { class: "problem-side" }, this.extras(problem), this.stamp(problem.since),

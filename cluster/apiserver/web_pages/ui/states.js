@@ -8,7 +8,7 @@ import { spelled } from "./problem_view.js";
 export function problemsOf(live, record) {
   const { namespace, name, node, state } = record;
   const about = (kind, object, within = namespace) => live.problems.about({ kind, namespace: within, name: object });
-  const own = about(kindOf(record.kind).kind, name);
+  const own = (record.kind === "nodes" ? ["Node", "Host", "Disk"] : [kindOf(record.kind).kind]).flatMap((kind) => about(kind, name));
   if (state.word === "finished") return own;
   const top = record.owner?.kind === "Job" && live.store("jobs").all.get(`jobs/${namespace}/${record.owner.name}`)?.owner;
   const ofOwners = [record.owner, top].filter(Boolean).flatMap((owner) => about(owner.kind, owner.name));
@@ -22,10 +22,13 @@ export function stateOf(live, record) {
   return judged(live, record, problemsOf(live, record));
 }
 
+/** The cause of a host's problem, such as `Stopped`, would read as the state of the whole node. */
+const labelOf = ({ about, cause, reason }) => spelled(about.kind === "Host" ? reason : cause || reason);
+
 /** Return a record's state in the light of these problems. Nothing is green unless it was checked. */
 export function judged({ problems: list }, { state, namespace }, problems) {
   const problem = problems.find(({ tone }) => tone === "bad") ?? problems.find(({ tone }) => tone === "warn");
-  if (problem) return { ...state, problem, tone: problem.tone, text: state.word === "deleting" ? "" : spelled(problem.cause || problem.reason) };
+  if (problem) return { ...state, problem, tone: problem.tone, text: state.word === "deleting" ? "" : labelOf(problem) };
   const isChecked = list.isKnown && (namespace || list.outside.whole);
   return state.tone === "good" && !isChecked ? { ...state, tone: "quiet" } : state;
 }
