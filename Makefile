@@ -20,6 +20,8 @@ TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static cata
 # guests' kernel.
 SOAK_PACKAGES := qemu-user vde-switch vde-wirefilter wireguard-go wireguard-tools mariadb-server postgresql sqlite3 \
 	gcc libc6-dev flex bison bc kmod xz-utils
+# The web UI's tests get their OpenID Connect provider with npm. Other builds of Node.js include it, and conflict with Debian's.
+NPM_PACKAGE := $(if $(shell command -v npm),,npm)
 # pytest, with cleanup of leftover processes.
 RUN_TESTS := $(BIN)/python -m tests.run
 BY_FILE := --dist=loadfile --no-loadscope-reorder
@@ -110,6 +112,7 @@ programs: setup
 	rm -rf $(VENV)/release && HANSE_HOME="$$HANSE_TEST_HOME" $(BIN)/python -m provisioner.bundle --unpack $(VENV)/release
 
 integration: programs apt-tests  ## Test against real etcd, containerd, nftables, DNS servers and kubectl (as root)
+	@$(call install,$(NPM_PACKAGE))
 	$(WITH_ETCD) $(RUN_TESTS) tests/integration -q --timeout=180 --durations=25 -n4 $(BY_FILE)
 
 machines: programs apt-tests  ## Run the story and all quick groups on local machines (as root)
@@ -159,7 +162,7 @@ compare: programs apt-tests  ## Compare the node services and controllers with u
 	$(WITH_ETCD) $(BIN)/python -m tests.compare $(SUITES)
 
 soak: programs apt-tests  ## Run groups of the pool (MINUTES=60 takes the most urgent, PART=... names some, SEED=N repeats a run)
-	@$(call install,$(SOAK_PACKAGES))
+	@$(call install,$(SOAK_PACKAGES) $(NPM_PACKAGE))
 	$(RUN_GROUPS) $(SOAK_ARGUMENTS)
 
 soak-parts:  ## List the groups that `make soak` would run, in their order

@@ -126,7 +126,15 @@ async def test_deleted_claim_lasts_until_its_pod_is_replaced(shop: Shop, admin: 
     await confirm(admin)
     await shows(admin, "Terminating", "Copy what you need before its Pods are replaced.")
     assert shop.exists(f"pv/{volume}")
-    shop.kubectl("delete", "pod/db-0")
+    for address, button in (
+        ("nodes/-/node-1", "Drain"),
+        (f"statefulsets/{shop.name}/db", "Restart"),
+        (f"pods/{shop.name}/db-0", "Delete"),
+    ):
+        text = await dialog(admin, address, button)
+        assert "This Pod uses a claim that is Terminating." in text
+        assert "kept" not in text
+    await confirm(admin)
     eventually(lambda: not shop.exists(f"pv/{volume}"), "the deletion of the volume")
 
 
@@ -152,8 +160,12 @@ async def test_namespace_names_the_files_that_go_and_those_that_stay(shop: Shop,
     lost, kept = shop.volume_of("data-db-0"), shop.volume_of("data-kept-0")
     shop.patch(f"pv/{kept}", spec={"persistentVolumeReclaimPolicy": "Retain"})
     shop.back_up("data-db-0")
-    shop.kubectl("create", "secret", "generic", "repository")
-    assert "No backup can be restored without it" in await dialog(admin, f"secrets/{shop.name}/repository")
+    shop.kubectl("create", "secret", "generic", "repository", "--from-literal=password=any")
+    shop.kubectl("set", "env", "statefulset/db", "--from=secret/repository")
+    shop.kubectl("rollout", "status", "statefulset/db")
+    text = await dialog(admin, f"secrets/{shop.name}/repository")
+    assert "a new Pod cannot start: db-0" in text
+    assert "No backup can be restored without it" in text
 
     text = await dialog(admin, f"namespaces/-/{shop.name}")
     assert "These 2 Pods are stopped: db-0, kept-0" in text
@@ -164,6 +176,13 @@ async def test_namespace_names_the_files_that_go_and_those_that_stay(shop: Shop,
     await confirm(admin)
     eventually(lambda: not shop.exists(f"pv/{lost}"), "the deletion of the volume")
     assert shop.exists(f"pv/{kept}")
+
+
+async def test_drain_promises_a_switch_only_with_a_current_replica(shop: Shop, admin: Page) -> None:
+    for reason, expected in (("Replicated", "with all writes"), ("FirstCopy", "uncordon the node. Its data is kept")):
+        condition = {"type": "SurvivesNodeLoss", "status": str(reason == "Replicated"), "reason": reason}
+        shop.patch("pvc/data-db-0", "--subresource=status", status={"conditions": [condition]})
+        assert f"{expected}: {shop.name}/db-0" in await dialog(admin, "nodes/-/node-1", "Drain")
 
 
 async def test_drain_names_the_pods_that_stay_down_and_continues_on_other_pages(shop: Shop, admin: Page) -> None:

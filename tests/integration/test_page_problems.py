@@ -115,7 +115,7 @@ async def test_open_pages_take_their_states_from_the_list(page: Page, plane: Con
         ("statefulsets/shop/db", "db-0", ("Running", "good"), ("Node down", "bad")),
         ("pods/shop/db-0", "db-0", ("Running", "good"), ("Node down", "bad")),
         ("nodes", "node-1", ("Ready", "good"), ("Node unreachable", "bad")),
-        ("storage", "data-db-0", ("Would not survive its node", "quiet"), ("No backup", "warn")),
+        ("storage", "data-db-0", ("Depends on its node", "quiet"), ("No backup", "warn")),
     ):
         await report(api)
         await look_at(page, address)

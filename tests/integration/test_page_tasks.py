@@ -100,6 +100,20 @@ async def copied(page: Page, button: str) -> str:
     return str(await page.run("window.pasted"))
 
 
+async def test_overview_shows_the_causes_that_the_cluster_finds(admin: Page, plane: ControlPlane) -> None:
+    web_page.kubectl(plane, "create", "namespace", "full")
+    web_page.kubectl(plane, "create", "quota", "pods", "-n", "full", "--hard=pods=0")
+    web_page.kubectl(plane, "wait", "-n", "full", "--for=jsonpath={.status.used.pods}=0", "quota/pods")
+    web_page.kubectl(plane, "create", "-n", "full", "-f", "-", stdin=web_page.STATEFUL_SET.format(name="db"))
+    await has_row(admin, "greedy", "Insufficient resources", "too little free cpu", "kubectl describe")
+    await has_row(admin, "Ingress", "Service search does not exist.")
+    await has_row(admin, "uploads", "StorageClass fast, which does not exist")
+    await has_row(admin, "StatefulSet · full · Quota", "has no ready Pod")
+    await look_at(admin, "workloads")
+    await web_page.has_state(admin, "db", "Quota", "bad")
+    web_page.kubectl(plane, "delete", "namespace", "full")
+
+
 async def test_overview_shows_the_fullest_quotas(admin: Page) -> None:
     await has_row(admin, "shop services", "4 of 4", "100%")
     await look_at(admin, "resourcequotas/shop/team")
@@ -120,7 +134,7 @@ async def test_claim_shows_whether_it_would_survive_its_node(admin: Page, plane:
     await shows(admin, "Survives its node", "Last complete copy", HOSTILE)
     report("FirstCopy")
     await look_at(admin, "storage")
-    await has_row(admin, "db", "Would not survive its node")
+    await has_row(admin, "db", "Depends on its node")
     run_program(plane, KUBECTL, "delete", "-f", HERE / "page_claim.yaml")
 
 

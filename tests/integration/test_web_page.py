@@ -70,7 +70,7 @@ async def test_administrator_finds_a_problem_and_changes_objects(
     await api.create(resources.SECRETS, secret, namespace="shop")
 
     await sign_in(page, plane.url, plane.token)
-    await shows(page, "needs attention", "greedy", "No node has enough free CPU.")
+    await shows(page, "attention", "greedy", "too little free cpu")
 
     await go(page, "#/deployments/shop/web")
     await press_button(page, "Scale")

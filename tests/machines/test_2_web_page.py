@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.web_page import browser as browser, confirm, look_at, press_button, shows, sign_in
+from tests.integration.web_page import confirm, look_at, press_button, shows, sign_in
 from tests.machines.conftest import WEB, Operator, long_run
 from tests.waiting import eventually
 
@@ -63,6 +63,14 @@ metadata: {name: viewer}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
 subjects: [{kind: ServiceAccount, name: viewer}]
 """
+
+
+@pytest.fixture(scope="module")
+def browser(cluster: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A browser that checks certificates, and has the CA that `provision ui` names."""
+    login = json.loads(cluster.provision("ui", cluster.kubeconfig.parent.name, "--json").out)
+    with chromium.browser(tmp_path_factory.mktemp("browser"), [pathlib.Path(login["ca"])]) as address:
+        yield address
 
 
 @pytest.fixture(params=[(1400, 900), (375, 812)], ids=["wide", "phone"])
@@ -137,7 +145,7 @@ async def press_toggle(page: Page, words: str) -> None:
 async def looks_around(page: Page, space: str, pod: str) -> None:
     """View the problems and their causes, the events, and a Pod's configuration."""
     await look_at(page, "")
-    await shows(page, "crashing", "exits with code 3")
+    await page.until("/crashing[^]*exits with code 3/.test(document.querySelector('.problem-list')?.innerText)", 120)
     await look_at(page, f"pods/{space}/crashing/events")
     await shows(page, "BackOff")
     await look_at(page, f"pods/{space}/{pod}")

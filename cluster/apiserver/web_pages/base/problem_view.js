@@ -16,10 +16,10 @@ export function spelled(camelCase) {
 export class ProblemView {
   /**
    * `link(reference, text)` returns the text as a link to `{kind, namespace, name}`, or unchanged. `stamp(time)` renders a time.
-   * `extras(problem)` returns more controls, and `t(key, given)` translates a message of problem_words.js.
+   * `extras(problem)` and `copier(command)` return more controls, and `t(key, given)` translates a message of problem_words.js.
    */
-  constructor({ link, stamp, extras = () => null, t = (key, given) => filled(english[key], given) }) {
-    Object.assign(this, { link, stamp, extras, t });
+  constructor({ link, stamp, extras = () => null, copier = () => null, t = (key, given) => filled(english[key], given) }) {
+    Object.assign(this, { link, stamp, extras, copier, t });
   }
 
   /** Return a verdict or a doubt as text. */
@@ -35,8 +35,8 @@ export class ProblemView {
   groups(groups) {
     return groups.length ? el("ol", { class: "problem-list", "data-key": "problems" }, groups.map(({ problem, dependants = [] }) => this.#item(problem, [
       problem.remedy ? el("p", { class: "remedy" }, foreign(problem.remedy)) : null,
-      problem.command ? el("code", { class: "command" }, foreign(problem.command)) : null,
-      problem.causedBy ? el("p", { class: "hint" }, this.link(problem.causedBy, foreign(this.t("problems.causedBy", { object: named(problem.causedBy) })))) : null,
+      problem.command ? el("p", { class: "command" }, el("code", {}, foreign(problem.command)), this.copier(problem.command)) : null,
+      problem.causedBy && named(problem.causedBy) !== named(problem.about ?? {}) ? el("p", { class: "hint" }, this.link(problem.causedBy, foreign(this.t("problems.causedBy", { object: named(problem.causedBy) })))) : null,
       dependants.length ? el("details", { open: dependants.length <= OPEN }, el("summary", {}, this.t("problems.dependants", { n: dependants.length })),
         el("ol", {}, dependants.map((dependant) => this.#item(dependant)))) : null,
     ]))) : null;

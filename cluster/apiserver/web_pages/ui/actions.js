@@ -5,7 +5,7 @@ import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from 
 import { el, foreign } from "./dom.js";
 import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { action, ask, say } from "./components.js";
-import { deletionNotes, drainNotes } from "./consequences.js";
+import { deletionNotes, drainNotes, restartNotes } from "./consequences.js";
 import { NAMES_ONLY } from "./polling.js";
 import { nodeRecord } from "./records.js";
 import { language, t } from "./i18n.js";
@@ -63,7 +63,7 @@ export class Actions {
     const may = this.#may;
     const isHeld = object.spec?.suspend === true;
     return [
-      may.change && RESTARTED.has(kind.name) ? action(t("do.restart"), () => this.#restart()) : null,
+      may.change && RESTARTED.has(kind.name) ? action(t("do.restart"), () => this.#restart(object)) : null,
       may.scale && SCALED.has(kind.name) ? action(t("do.scale"), () => this.#scale(object)) : null,
       may.run && kind.name === "cronjobs" ? action(t("do.run"), () => this.#run(object)) : null,
       may.change && kind.name === "cronjobs" ? action(t(isHeld ? "do.resume" : "do.suspend"), () => this.#do(() => suspend(this.target.api, this.target, !isHeld), t("did.changed"))) : null,
@@ -72,9 +72,10 @@ export class Actions {
     ].flat().filter(Boolean);
   }
 
-  async #restart() {
-    const { api, name } = this.target;
-    if (await ask(t("ask.restart", { name: called(this.target) }), { text: t("ask.restartText"), doIt: t("do.restart") })) await this.#do(() => restart(api, this.target), t("did.restart", { name }));
+  async #restart(object) {
+    const { api, name, namespace } = this.target;
+    const notes = restartNotes(object, await this.#around(namespace));
+    if (await ask(t("ask.restart", { name: called(this.target) }), { fields: rendered(notes), doIt: t("do.restart") })) await this.#do(() => restart(api, this.target), t("did.restart", { name }));
   }
 
   async #scale(object) {
@@ -108,7 +109,7 @@ export class Actions {
     return (await rights.may("list", kind, { namespace })) ? this.target.api.items(path(kind, namespace), accept) : null;
   }
 
-  /** Return the objects that a deletion in a namespace can affect. */
+  /** Return the objects that a restart or a deletion in a namespace can affect. */
   async #around(namespace) {
     if (!namespace) return { pods: [], claims: [] };
     const [pods, claims, schedules, ...owners] = await Promise.all([

@@ -1,4 +1,4 @@
-// What a drain or a deletion does to Pods and data. Pure.
+// What a drain, a restart or a deletion does to Pods and data. Pure.
 //
 // The results are notes, `{key, given, names, isLoss}`: a message, and the objects that it introduces. `around` has the lists
 // `pods`, `claims`, `volumes`, `schedules` and `owners`, each of which is null if the user may not read it.
@@ -12,6 +12,7 @@ const nameOf = ({ metadata }) => metadata.name;
 const fullName = ({ metadata }) => `${metadata.namespace}/${metadata.name}`;
 const hasVolume = (pod, ...types) => (pod.spec.volumes ?? []).some((volume) => types.some((type) => volume[type]));
 const hasScratch = (pod) => !isDone(pod) && hasVolume(pod, "emptyDir", "ephemeral");
+const uses = (pod, claim) => claim.metadata.namespace === pod.metadata.namespace && claimsOf(pod).includes(nameOf(claim));
 const volumeOf = (claim, { volumes }) => volumes?.find((volume) => nameOf(volume) === claim.spec.volumeName);
 const note = (key, given = {}, isLoss = false) => ({ key, given, names: [], isLoss });
 
@@ -20,7 +21,12 @@ function listing(key, objects, { isLoss = false, named = nameOf, given = {} } = 
   return objects?.length ? { ...note(key, { ...given, n: objects.length }, isLoss), names: objects.map(named) } : null;
 }
 
-// --- drains ---
+/** Return whether a Pod holds back the deletion of a claim. */
+function losesClaim(pod, { claims }) {
+  return claims?.some((claim) => claim.metadata.deletionTimestamp && uses(pod, claim));
+}
+
+// --- drains and restarts ---
 
 function isOnOneNode(claim, around) {
   const terms = volumeOf(claim, around)?.spec.nodeAffinity?.required?.nodeSelectorTerms ?? [];
@@ -30,9 +36,9 @@ function isOnOneNode(claim, around) {
 /** Return the message key for what becomes of an evicted Pod. */
 function fateOf(pod, around) {
   if (!controllerOf(pod)) return "drain.alone";
-  const names = claimsOf(pod);
-  if (names.length && !around.claims) return "drain.unknown";
-  const here = (around.claims ?? []).filter((claim) => claim.metadata.namespace === pod.metadata.namespace && names.includes(nameOf(claim)) && isOnOneNode(claim, around));
+  if (claimsOf(pod).length && !around.claims) return "drain.unknown";
+  if (losesClaim(pod, around)) return "pods.lastUser";
+  const here = (around.claims ?? []).filter((claim) => uses(pod, claim) && isOnOneNode(claim, around));
   if (!here.length) return "drain.moves";
   if (!here.every(survivalOf)) return "drain.stays";
   return here.every((claim) => CAN_SWITCH.has(survivalOf(claim).reason)) ? "drain.switches" : "drain.waits";
@@ -46,10 +52,22 @@ export function drainNotes(isReady, around) {
   return [
     note(pods.length ? "drain.text" : "drain.empty"),
     pods.length && !isReady && note("drain.notReady", {}, true),
+    listing("pods.lastUser", pods.filter((pod) => losesClaim(pod, around)), { isLoss: true, named: fullName }),
     ofFate("drain.stays", true), ofFate("drain.waits", true), ofFate("drain.alone", true), ofFate("drain.unknown", true),
     listing("pods.scratch", pods.filter(hasScratch), { isLoss: true, named: fullName }),
     listing("drain.hostPath", pods.filter((pod) => hasVolume(pod, "hostPath")), { named: fullName }),
     ofFate("drain.switches"), ofFate("drain.moves"),
+  ].filter(Boolean);
+}
+
+/** Return the notes about replacing a workload's Pods. */
+export function restartNotes(workload, around) {
+  const own = withDependents(workload, [...(around.owners ?? []), ...(around.pods ?? [])]);
+  const pods = (around.pods ?? []).filter(({ metadata }) => own.has(metadata.uid));
+  return [
+    note("ask.restartText"),
+    listing("pods.lastUser", pods.filter((pod) => losesClaim(pod, around)), { isLoss: true }),
+    listing("pods.scratch", pods.filter(hasScratch)),
   ].filter(Boolean);
 }
 
@@ -81,7 +99,7 @@ function fileNotes(claims, around) {
 }
 
 function ofClaim(claim, around) {
-  const users = around.pods?.filter((pod) => pod.spec.nodeName && claimsOf(pod).includes(nameOf(claim)));
+  const users = around.pods?.filter((pod) => pod.spec.nodeName && uses(pod, claim));
   return [
     claim.spec.volumeName ? fileNotes([claim], around) : note("delete.noVolume"),
     listing("delete.claimInUse", users, { isLoss: true }),
@@ -133,8 +151,9 @@ function ofOwner(kind, object, around) {
   return [
     kind.name === "pods" ? note(isReplaced ? "delete.podReplaced" : "delete.podGone") : [note("delete.text"), listing("delete.pods", pods)],
     listing("pods.scratch", pods.filter(hasScratch), { isLoss: true }),
+    listing("pods.lastUser", pods.filter((pod) => losesClaim(pod, around)), { isLoss: true }),
     fileNotes(allClaims.filter(isDoomed), around),
-    KEEP_CLAIMS.has(kind.name) && listing("delete.claimsKept", allClaims.filter((claim) => !isDoomed(claim) && used.has(nameOf(claim)))),
+    KEEP_CLAIMS.has(kind.name) && listing("delete.claimsKept", allClaims.filter((claim) => !isDoomed(claim) && !claim.metadata.deletionTimestamp && used.has(nameOf(claim)))),
     kind.custom && note("delete.operator"),
   ];
 }

@@ -60,7 +60,6 @@ export default {
   "age.ago": "{age} ago",
 
   "overview.more": "Show {n} more",
-  "problems.copy": "Copy command",
   "overview.changes": "Recent changes",
   "overview.by": "changed by {manager}",
   "overview.made": "created by {manager}",
@@ -130,7 +129,7 @@ export default {
   "state.bound": "Bound",
   "state.unbound": "Unbound",
   "state.replicated": "Survives its node",
-  "state.atRisk": "Would not survive its node",
+  "state.atRisk": "Depends on its node",
   "state.lost": "Volume lost",
   "state.scaling": "Autoscaling",
   "state.notScaling": "Cannot scale",
@@ -235,6 +234,7 @@ export default {
   "drain.hostPath": "The hostPath files of this Pod stay on the node, so a Pod on another node does not have them:|The hostPath files of these {n} Pods stay on the node, so Pods on other nodes do not have them:",
   "drain.switches": "This Pod stops, and starts on the node of its replica with all writes:|These {n} Pods stop, and start on the nodes of their replicas with all writes:",
   "drain.moves": "This Pod is replaced on another node, if one can run it:|These {n} Pods are replaced on other nodes, if those can run them:",
+  "pods.lastUser": "This Pod uses a claim that is Terminating. When it stops, the claim is deleted, and so are its files unless its volume is retained:|These {n} Pods use claims that are Terminating. When they stop, the claims are deleted, and so are their files unless their volumes are retained:",
   "pods.scratch": "The emptyDir and ephemeral volumes of this Pod are deleted:|The emptyDir and ephemeral volumes of these {n} Pods are deleted:",
 
   "delete.text": "The object and its dependents are deleted. This cannot be undone.",

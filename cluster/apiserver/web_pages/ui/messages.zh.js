@@ -81,7 +81,6 @@ export default {
   "doubt.cluster": "您无权查看命名空间之外的问题，例如节点和控制平面的问题。",
 
   "overview.more": "再显示 {n} 项",
-  "problems.copy": "复制命令",
   "overview.changes": "最近的更改",
   "overview.by": "由 {manager} 更改",
   "overview.made": "由 {manager} 创建",
@@ -151,7 +150,7 @@ export default {
   "state.bound": "已绑定",
   "state.unbound": "等待存储卷",
   "state.replicated": "可承受节点故障",
-  "state.atRisk": "无法承受节点故障",
+  "state.atRisk": "依赖其节点",
   "state.lost": "存储卷丢失",
   "state.scaling": "按需扩缩",
   "state.notScaling": "无法扩缩",
@@ -256,6 +255,7 @@ export default {
   "drain.hostPath": "以下 {n} 个 Pod 的 hostPath 文件留在此节点上，其他节点上的 Pod 无法使用：",
   "drain.switches": "以下 {n} 个 Pod 会停止，然后在副本所在的节点上启动，不丢失任何写入：",
   "drain.moves": "如果其他节点能够运行，以下 {n} 个 Pod 将在那里重建：",
+  "pods.lastUser": "以下 {n} 个 Pod 使用删除中的卷申领。它们停止后，卷申领即被删除；除非存储卷被保留，其文件也会被删除：",
   "pods.scratch": "以下 {n} 个 Pod 的 emptyDir 卷和临时卷将被删除：",
 
   "delete.text": "它及其所属的一切都将被删除，且无法撤销。",

@@ -11,10 +11,8 @@ export const problemView = new ProblemView({
   t,
   stamp,
   link: ({ kind, namespace, name }, text) => (byKind(kind) && name ? el("a", { href: link(byKind(kind), namespace, name) }, text) : text),
-  extras: ({ about, command }) => [
-    RUNS.has(byKind(about?.kind)?.name) ? el("a", { href: link(byKind(about.kind), about.namespace, about.name, "logs") }, t("tab.logs")) : null,
-    command ? action(t("problems.copy"), () => copy(command), { small: true }) : null,
-  ],
+  extras: ({ about }) => (RUNS.has(byKind(about?.kind)?.name) ? el("a", { href: link(byKind(about.kind), about.namespace, about.name, "logs") }, t("tab.logs")) : null),
+  copier: (command) => action(t("data.copy"), () => copy(command), { small: true }),
 });
 
 /** Render these problems, each with those that it causes. */

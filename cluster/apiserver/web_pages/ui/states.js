@@ -4,16 +4,20 @@
 import { kindOf } from "./kinds.js";
 import { spelled } from "./problem_view.js";
 
+const OWNED = new Map([["Job", "jobs"], ["ReplicaSet", "replicasets"]]); // a problem is about their owner, if they have one
+
 /** Return the problems of a record, and those of its workload and its node that explain its state. */
 export function problemsOf(live, record) {
   const { namespace, name, node, state } = record;
   const about = (kind, object, within = namespace) => live.problems.about({ kind, namespace: within, name: object });
   const own = (record.kind === "nodes" ? ["Node", "Host", "Disk"] : [kindOf(record.kind).kind]).flatMap((kind) => about(kind, name));
-  if (state.word === "finished") return own;
-  const top = record.owner?.kind === "Job" && live.store("jobs").all.get(`jobs/${namespace}/${record.owner.name}`)?.owner;
+  if (["finished", "scaledToZero"].includes(state.word)) return own;
+  const between = OWNED.get(record.owner?.kind);
+  const top = between && live.store(between).all.get(`${between}/${namespace}/${record.owner.name}`)?.owner;
   const ofOwners = [record.owner, top].filter(Boolean).flatMap((owner) => about(owner.kind, owner.name));
-  // The other Pods of a workload that lacks some are healthy.
-  const concerns = ({ causedBy }) => (state.tone !== "good" && state.word !== "scaledToZero") || (causedBy?.kind === "Node" && causedBy.name === node);
+  // A ready Pod of a workload that lacks some is healthy. One that is on the failed node, or between two crashes, only seems so.
+  const concerns = ({ severity, reason, causedBy }) => state.tone !== "good" || severity === "critical"
+    || (reason === "ApplicationRestarting" && record.restarts) || (causedBy?.kind === "Node" && causedBy.name === node);
   return [...own, ...ofOwners.filter(concerns), ...(record.isCutOff ? about("Node", node, "") : [])];
 }
 
