@@ -49,7 +49,7 @@ class Observed(NamedTuple):
 
 def find_problems(observed: Observed, now: dt.datetime) -> list[Problem]:
     """Return the problems of what was observed, most urgent first."""
-    clusters, placements, fleet = observed.clusters, observed.placements, fleet_of(observed.clusters)
+    clusters, placements, fleet = observed.clusters, observed.placements, fleet_of(observed.clusters, now)
     problems = [*_of_federation(observed), *of_members(clusters), *of_maintenance(clusters, now)]
     followers = defaultdict(list)
     for placement in placements:

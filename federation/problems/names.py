@@ -2,8 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from cluster.acme.conditions import condition_in
-from cluster.api.acme.kinds import ISSUING, READY, UP_TO_DATE
+from cluster.acme.problems import certificate_problem
+from cluster.api.acme.kinds import ISSUING
 from cluster.api.resources import Resource
 from cluster.machinery.objects import Object, key_of
 from cluster.problems import Problem, Ref, Severity
@@ -74,16 +77,7 @@ def of_record_set(record_set: Object) -> Iterator[Problem]:
 
 
 def of_certificate(certificate: Object, resource: Resource) -> Iterator[Problem]:
-    """Each new attempt has the reason Issuing for a while, so that must not end the incident."""
-    key, condition = key_of(certificate), condition_in(certificate, UP_TO_DATE)
-    if condition.get("status") == "False":
-        is_valid = condition_in(certificate, READY).get("status") == "True"
-        yield Problem(
-            "RenewalFailed",
-            f"Certificate {key} is not {'renewed' if is_valid else 'issued'}: {condition.get('message')}.",
-            f"kubectl -n {key.namespace} describe {resource.qualified} {key.name}",
-            subject=str(key),
-            about=Ref(resource.kind, *key),
-            severity=Severity.INFO if condition.get("reason") == ISSUING else Severity.WARNING,
-            delay=15 * MINUTE,
-        )
+    """Each new attempt has the cause Issuing for a while, so that must not end the incident."""
+    if problem := certificate_problem(certificate, resource):
+        severity = Severity.INFO if problem.cause == ISSUING else Severity.WARNING
+        yield replace(problem, reason="RenewalFailed", subject=str(key_of(certificate)), severity=severity, grace=0.0)

@@ -1,12 +1,11 @@
 """What the modules that find problems share. Pure."""
 
-import shlex
-
 from msgspec.structs import replace
 
 from cluster.api.problems.records import place_of
 from cluster.machinery.objects import Object
 from cluster.problems import Problem, Ref
+from cluster.shell_quoting import shell_command
 
 MINUTE = 60.0
 
@@ -30,4 +29,4 @@ def describe_command(placement: Object) -> str:
     """Return the command that shows the object with the Events of its Placement and of its copies."""
     ref, group = template_ref(placement), placement["spec"]["template"].get("apiVersion", "").rpartition("/")[0]
     kind = ".".join(filter(None, (ref.kind.lower(), group)))
-    return shlex.join(("kubectl", *(("-n", ref.namespace) if ref.namespace else ()), "describe", f"{kind}/{ref.name}"))
+    return shell_command("kubectl", *(("-n", ref.namespace) if ref.namespace else ()), "describe", f"{kind}/{ref.name}")

@@ -1,9 +1,11 @@
 """The problems of workloads across their clusters, and of changes that do not reach those. Pure."""
 
+import datetime as dt
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.machinery.objects import Object, name_of
+from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem, Ref, Severity
 from cluster.wording import printable
 from federation.membership.health import UNREACHABLE
@@ -33,9 +35,11 @@ class Fleet(NamedTuple):
     """The most urgent problem of each workload in each member."""
     tolerated: Mapping[str, float]
     """The seconds for which each member that is being maintained may interrupt its workloads."""
+    evicted_after: str
+    """A workload that has left a lost member before this time should have started by now."""
 
 
-def fleet_of(clusters: Sequence[Object]) -> Fleet:
+def fleet_of(clusters: Sequence[Object], now: dt.datetime) -> Fleet:
     turns = {name_of(cluster): turn_of(cluster) for cluster in clusters}
     return Fleet(
         frozenset(name_of(cluster) for cluster in clusters if phase_of(cluster) == UNREACHABLE),
@@ -47,6 +51,7 @@ def fleet_of(clusters: Sequence[Object]) -> Fleet:
             if each.about
         },
         {name: turn.tolerated_seconds for name, turn in turns.items() if turn and turn.is_active},
+        format_time(now - dt.timedelta(seconds=START_SECONDS)),
     )
 
 
@@ -113,7 +118,11 @@ def _shortage(placement: Object, copies: Sequence[_Copy], fleet: Fleet) -> Probl
     if ready >= sum(copy.wanted for copy in copies) + (spec.get("unplaced") or is_nowhere):
         return None
     short = [copy for copy in copies if copy.ready < copy.wanted]
-    former = (each["cluster"] for each in spec.get("tombstones") or ())
+    former = (
+        each["cluster"]
+        for each in spec.get("tombstones") or ()
+        if not copies or each.get("since", "") > fleet.evicted_after
+    )
     lost = sorted(fleet.lost.intersection((*(copy.cluster for copy in short), *leaving, *former)))
     obstacles = list(filter(None, (_obstacle(ref, copy, fleet) for copy in short if copy.cluster not in fleet.lost)))
     if ready and not short:

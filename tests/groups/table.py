@@ -66,7 +66,7 @@ _SLOW_INTEGRATION = {
     "federation": _integration(
         5,
         *_named("federation/", "chaos charts dashboard federate_command members registration_guide runbooks tunnels"),
-        *_named("federation/", "lost_together recovery route53 tunnel_servers zone_leaders"),
+        *_named("federation/", "dashboard_hosts lost_together recovery route53 tunnel_servers zone_leaders"),
     ),
     "provisioner": _integration(
         2,
@@ -149,7 +149,7 @@ _HISTORIES = (
     *_named("unit/federation/", "placement_histories rollout_stories rollout_guarantees rollout_histories"),
     *("unit/controller_manager/test_interruptions.py", "unit/node_autoscaler/test_seeded_autoscaling.py"),
     *_named("unit/federation/simulated/", "platform_histories migration every_kind rollouts"),
-    *_named("unit/federation/simulated/", "notifications service_gateways"),
+    *_named("unit/federation/simulated/", "notifications problems service_gateways"),
 )
 """The unit tests that are too slow for `make test`."""
 _LONG_INTEGRATION = ("integration/test_strict_buckets.py", "integration/federation/test_stolen_host.py")

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.data.leases.lease import Lease
+from cluster.problems import Problem
 from federation.api.records.placed_data import PlacedData
 from federation.applications.decisions.gate import Replacement
 from federation.applications.decisions.situation import Inspection
@@ -55,6 +56,17 @@ SAFEGUARDS = {
         {"federation.applications.decisions.transitions._with_unmerged": lambda state, *_: state},
         "does not cover",
         History(PARTITION, PROBED),
+    ),
+    "an outage is a problem": (
+        {"federation.problems.data._of_outage": lambda *_: (), "federation.problems.find.of_members": lambda _: ()}
+        | {"federation.problems.data._of_state": lambda *_: ()},
+        "no problem says so",
+        History(["lose_volume", "wait 150", "repair"], PROBED),
+    ),
+    "a problem ends": (
+        {"cluster.notifications.tracking.shown_in": lambda *_: [Problem("Stuck", "", since="2026-01-01T00:00:00Z")]},
+        "after the repair, there are problems",
+        History(["repair"], PROBED),
     ),
     "a lease ends": (
         {"cluster.data.leases.lease.Lease.is_valid": lambda *_: True},

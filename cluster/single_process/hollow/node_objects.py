@@ -10,6 +10,7 @@ from cluster.kubelet.node import status as kubelet
 from cluster.kubelet.runtime.interface import RuntimeStatus, RuntimeVersion
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
+from cluster.version import NODE_ANNOTATION, VERSION
 
 _CAPACITY = {"cpu": "32", "memory": "256Gi", "pods": "110", "ephemeral-storage": "1Ti"}
 _NODE_NETWORK = ipaddress.IPv4Network("198.18.0.0/15")
@@ -27,7 +28,11 @@ def spare_pod_cidr(index: int) -> str:
 
 
 def node(name: str, pod_cidr: str | None) -> Object:
-    metadata = {"name": name, "labels": kubelet.default_labels(name, "amd64")}
+    metadata = {
+        "name": name,
+        "labels": kubelet.default_labels(name, "amd64"),
+        "annotations": {NODE_ANNOTATION: VERSION},
+    }
     spec = {"podCIDR": pod_cidr, "podCIDRs": [pod_cidr]} if pod_cidr else {}
     return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
 

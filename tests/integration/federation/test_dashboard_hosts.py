@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import json
 
 import pytest
 
@@ -15,6 +14,7 @@ from tests.integration.federation.agents import federation_of_servers
 from tests.integration.federation.dashboard import LIVE, green_texts, shows, sign_in
 from tests.integration.federation.members import deployment
 from tests.integration.federation.operated import operated
+from tests.waiting import until
 
 pytestmark = [chromium.NEEDS_CHROMIUM, pytest.mark.timeout(300)]
 
@@ -38,10 +38,13 @@ def test_a_browser_that_trusts_the_ca_shows_the_problems_of_the_status_until_its
             assert refused["errorText"] == "net::ERR_CERT_AUTHORITY_INVALID"
         async with signed_in(trusting, login) as page:
             await page.until("document.querySelector('#problems [data-reason=ApplicationDown]')", 120)
-            await shows(page, "#problems", "east reports", "No receiver")
-            problems = operator.json("status")["problems"]
-            messages = json.dumps(sorted(each["message"] for each in problems))
-            await page.until(f"JSON.stringify({LISTED}) === JSON.stringify({messages})")
+            await shows(page, "#problems", "Deployment default/web has no ready Pod: east", "missing", "No receiver")
+
+            async def are_equal():
+                listed = operator.json("status")["problems"]
+                return await page.run(LISTED) == sorted(each["message"] for each in listed) and listed
+
+            problems = await until(are_equal, "the page has the problems of the status")
             (tmp_path / "page.png").write_bytes(await page.screenshot())
 
             [hint] = [each["remedy"].split("`")[-2] for each in problems if each["kind"] == "NoReceiver"]

@@ -176,6 +176,13 @@ async def repair(world: World) -> None:
     await asyncio.sleep(6)
     world.ledger.check_end()
     world.predictions.check_end()
+    await _expect_no_problems(world)
+
+
+async def _expect_no_problems(world: World) -> None:
+    causes = _HOLDS_AFTER_REPAIR | ({"BackupTooOld"} if world.shape.max_age else set())
+    have_ended = await world.until(lambda: not world.problems.remaining(causes), REPAIR_SECONDS)
+    world.expect(have_ended, f"after the repair, there are problems: {world.problems.remaining(causes)}")
 
 
 def _unfinished(world: World) -> str:

@@ -94,6 +94,10 @@ class Predictions:
         renews = shape.is_fenced and not shape.is_probed and owner.name not in self._story.bucket.cut_off_nodes
         return (owner.is_connected or renews) and self._running(owner) >= self._wanted()
 
+    @property
+    def has_ready_pods(self) -> bool:
+        return self._serves(self._story.owner)
+
     def _running(self, site: Site) -> Counter[str]:
         processes = (each for each in site.processes() if each.is_ready and not each.is_frozen)
         return Counter(workload_of(each.pod) for each in processes if each.primary in ("", site.name))

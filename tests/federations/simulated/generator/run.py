@@ -48,7 +48,7 @@ async def _live(history: History, home: Path) -> World:
         world = World(running, shape)
         world.tell(str(history))
         try:
-            async with background(world.observe()):
+            async with background(world.observe()), background(world.problems.observe()):
                 await expect_protected(world)
                 await world.until(lambda: False, 12)
                 for event, line in zip(history.events, history.lines, strict=True):

@@ -23,6 +23,7 @@ from tests.federations.simulated.data_sites import NAME, NAMESPACE, Site, worklo
 from tests.federations.simulated.generator.comparison import Comparison
 from tests.federations.simulated.generator.ledger import Ledger
 from tests.federations.simulated.generator.predictions import NOTICE_SECONDS, Predictions
+from tests.federations.simulated.generator.problems import Problems
 from tests.federations.simulated.generator.shapes import Shape
 from tests.federations.simulated.generator.story import Story
 from tests.federations.simulated.moved_database import Killed
@@ -43,6 +44,7 @@ class World:
         self.story = Story(history, shape)
         self.tell, self.expect, self.ledger = self.story.tell, self.story.expect, Ledger(self.story)
         self.predictions = (Comparison if self.sites["east"].twin else Predictions)(self.story)
+        self.problems = Problems(self.stack.api, self.story, lambda: self.predictions.has_ready_pods)
         self.commands: list[asyncio.Task] = []
         self.faults: list[asyncio.Task] = []
         """Those that end by themselves."""
