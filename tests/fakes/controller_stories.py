@@ -26,8 +26,8 @@ CRON_JOBS = resources.named("cronjobs.batch")
 STATEFUL_SETS = resources.named("statefulsets.apps")
 CLAIM_TEMPLATES = resources.named("resourceclaimtemplates.resource.k8s.io")
 BUDGETS = resources.named("poddisruptionbudgets.policy")
-CONTROLLERS = "*,-node-lifecycle-controller,-taint-eviction-controller,-namespace-controller"
-"""All controllers except those that need node heartbeats or a Namespace object."""
+CONTROLLERS = "*,-node-lifecycle-controller,-taint-eviction-controller,-namespace-controller,-notification-controller"
+"""All controllers except those that need node heartbeats or a Namespace object, and the one that only observes."""
 
 Story = Callable[[MemoryApi], Awaitable[None]]
 
