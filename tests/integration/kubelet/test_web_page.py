@@ -149,7 +149,7 @@ async def test_logs_show_a_last_line_without_a_newline_and_an_empty_earlier_log(
     assert set(await page.run(lines)) == {"no-newline"}
     for pod, text in (("mute", "The previous container wrote no log."), ("steady", "No container has been restarted.")):
         await look_at(page, f"pods/{node.namespace}/{pod}/logs")
-        await page.until(f"document.querySelector('h1').innerText === '{pod}' && document.querySelector('.toggle')")
+        await page.until(f"document.title.startsWith('{pod} ') && document.querySelector('.toggle')")
         await page.run("document.querySelector('.toggle input').click()")
         await shows(page, text)
 
