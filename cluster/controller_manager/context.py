@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cluster.api.pod_security import level_of
-from cluster.api.resources import NAMESPACES, PODS, Resource
+from cluster.api.resources import NAMESPACES, PODS, SERVICE_ACCOUNTS, Resource, named
 from cluster.client.caching.trimming import RUNTIME_FIELDS, trim_pod
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.machinery.objects import Object, name_of
+from cluster.machinery.objects import Object, key_of, name_of
 
 CATCH_UP = 1.0
 """Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
@@ -142,11 +142,21 @@ def enqueue_all(controller: Controller, informer: Informer) -> None:
     informer.add_handler(controller.enqueue, updated, controller.enqueue)
 
 
-def retry_at_new_level(controller: Controller, context: Context) -> None:
-    """End the backoff of a namespace's workloads when its Pod Security level changes, so that their Pods start."""
+def retry_refused_pods(controller: Controller, context: Context) -> None:
+    """End the backoff of a namespace's workloads when something changes that may have refused their Pods."""
 
-    def updated(old: Object, new: Object) -> None:
+    def retry(obj: Object) -> None:
+        controller.queue.retry_namespace(key_of(obj).namespace)
+
+    def namespace_updated(old: Object, new: Object) -> None:
         if level_of(old) != level_of(new):
             controller.queue.retry_namespace(name_of(new))
 
-    context.informers.of(NAMESPACES).add_handler(on_update=updated)
+    def quota_updated(old: Object, new: Object) -> None:
+        if (old.get("status") or {}).get("hard") != (new.get("status") or {}).get("hard"):
+            retry(new)
+
+    context.informers.of(NAMESPACES).add_handler(on_update=namespace_updated)
+    context.informers.of(named("resourcequotas")).add_handler(on_update=quota_updated, on_delete=retry)
+    context.informers.of(named("limitranges")).add_handler(on_update=lambda _, new: retry(new), on_delete=retry)
+    context.informers.of(SERVICE_ACCOUNTS).add_handler(retry)

@@ -15,7 +15,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.rest import get_or_none
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
-from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
+from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_refused_pods
 from cluster.controller_manager.jobs import job_indexes, job_status
 from cluster.controller_manager.jobs.job_backoff import Backoff, wait_for_index
 from cluster.controller_manager.jobs.job_policies import match_failure_policy
@@ -53,7 +53,7 @@ class JobController:
         self._writer = PodWriter(context.client, self._events, self._written, self._pods)
         self._claimer = Claimer(context.client, JOBS, resources.PODS, FINALIZER)
         self.controller = Controller("job-controller", self.reconcile, workers=5)
-        retry_at_new_level(self.controller, context)
+        retry_refused_pods(self.controller, context)
         self.strays = Controller("job-controller-strays", self.release_stray, workers=5)
         enqueue_all(self.controller, self._jobs)
         self._jobs.add_handler(None, lambda _, job: self._on_job_finished(job), self._on_delete)

@@ -9,7 +9,7 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import monotonic, utc_now
-from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
+from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_refused_pods
 from cluster.controller_manager.failure_backoff import FailureBackoff
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
 from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
@@ -49,7 +49,7 @@ class DaemonSetController:
         self._claimer = Claimer(context.client, resources.DAEMON_SETS, resources.PODS)
         self._keeper = RevisionKeeper(context.client, resources.DAEMON_SETS, revisions, self._written)
         self.controller = Controller("daemonset-controller", self.reconcile, workers=2)
-        retry_at_new_level(self.controller, context)
+        retry_refused_pods(self.controller, context)
         enqueue_all(self.controller, self._sets)
         self._sets.add_handler(on_delete=lambda obj: self._written.forget(obj["metadata"]["uid"]))
         OwnedPods(self._sets, self.controller.queue).follow(self._pods)

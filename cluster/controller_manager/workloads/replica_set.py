@@ -15,7 +15,7 @@ from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
-from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
+from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_refused_pods
 from cluster.controller_manager.owned_pods import OwnedPods, SelectorOf, set_selector
 from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import BURST, PodWriter, delete_all, slow_start
@@ -127,7 +127,7 @@ class ReplicaController:
         self._writer = PodWriter(context.client, context.events(component), self._written, self._pods)
         self._claimer = Claimer(context.client, resource, resources.PODS)
         self.controller = Controller(component, self.reconcile, workers=5)
-        retry_at_new_level(self.controller, context)
+        retry_refused_pods(self.controller, context)
         enqueue_all(self.controller, self._owners)
         self._owners.add_handler(on_delete=lambda owner: self._written.forget(owner["metadata"]["uid"]))
         OwnedPods(self._owners, self.controller.queue, selector).follow(self._pods)

@@ -12,7 +12,7 @@ from cluster.client.controller import Controller, Requeue, is_being_emptied
 from cluster.client.rest import delete_by_uid
 from cluster.client.written_versions import WrittenVersions
 from cluster.clock import utc_now
-from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_at_new_level
+from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all, retry_refused_pods
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
 from cluster.controller_manager.ownership import BY_CONTROLLER, Claimer, controller_index, owner_reference
 from cluster.controller_manager.pod_batch import slow_start
@@ -102,7 +102,7 @@ class StatefulSetController:
         revisions.add_index(BY_CONTROLLER, controller_index)
         self._keeper = RevisionKeeper(context.client, STATEFUL_SETS, revisions, self._written)
         self.controller = Controller("statefulset-controller", self.reconcile, workers=5)
-        retry_at_new_level(self.controller, context)
+        retry_refused_pods(self.controller, context)
         enqueue_all(self.controller, self._sets)
         self._sets.add_handler(on_delete=lambda obj: self._written.forget(obj["metadata"]["uid"]))
         OwnedPods(self._sets, self.controller.queue).follow(self._pods)

@@ -7,8 +7,8 @@ from dataclasses import replace
 from cluster.api.quota import ZERO
 from cluster.api.resources import SERVICES
 from cluster.controller_manager.problems.observed import Observed
-from cluster.controller_manager.problems.workloads.containers import frequent_restarts, has_restarted_often
-from cluster.controller_manager.problems.workloads.faults import Fault, changed_at, kubectl
+from cluster.controller_manager.problems.workloads.containers import frequent_restarts
+from cluster.controller_manager.problems.workloads.faults import Fault, changed_at, kubectl, ref_to
 from cluster.controller_manager.problems.workloads.outages import DEGRADED, DOWN, Outage, outages_in
 from cluster.controller_manager.problems.workloads.owners import Workload, owners_in
 from cluster.controller_manager.problems.workloads.pods import eviction_fault
@@ -34,19 +34,23 @@ def find_outages(observed: Observed) -> Iterator[Problem]:
         fault = replace(outage.fault, caused_by=blamed) if blamed in shared else outage.fault
         yield problem_of(outage._replace(fault=fault))
     for workload in observed.shared(owners_in).workloads:
-        if not workload.is_task and (restarts := _restarts(observed, workload)):
+        if workload.unsettled and not workload.is_task and (restarts := _restarts(observed, workload)):
             lead = f"{workload.about} keeps restarting."
             yield restarts.problem("ApplicationRestarting", workload.about, lead, caused_by=workload.about, delay=120)
 
 
 def reported_outages(observed: Observed) -> list[Outage]:
     """Return the outages that are no normal start. One that is shown stays until its replacement Pods are ready."""
-    now = observed.now.timestamp()
-    return [
-        each
-        for each in observed.shared(outages_in)
-        if each.fault.is_overdue(now) or (each.reason, str(each.workload.about), "") in observed.shown
-    ]
+    reported = []
+    for outage in observed.shared(outages_in):
+        reason, workload, fault = outage
+        if fault.is_overdue(observed.now.timestamp()):
+            reported.append(outage)
+        elif (reason, str(workload.about), "") in observed.shown:
+            command = kubectl("describe", ref_to(workload.obj["kind"], workload.obj))
+            starting = Fault("Starting", "It is starting.", "Wait for its Pods.", command, fault.since, fault.patience)
+            reported.append(outage._replace(fault=replace(starting, caused_by=fault.caused_by)))
+    return reported
 
 
 def problem_of(outage: Outage) -> Problem:
@@ -110,10 +114,10 @@ def is_behind(workload: Workload, service: Object) -> bool:
 def _restarts(observed: Observed, workload: Workload) -> Fault | None:
     """Return why a workload's containers are restarted, or its Pods are evicted, again and again."""
     evicted = []
-    for pod in workload.pods:
+    for pod in workload.unsettled:
         if pod["status"].get("reason") == "Evicted":
             if observed.now.timestamp() - changed_at(pod, "Ready") < _EVICTIONS_WITHIN:
                 evicted.append(pod)
-        elif has_restarted_often(pod) and (fault := frequent_restarts(observed, pod)):
+        elif fault := frequent_restarts(observed, pod):
             return fault
     return eviction_fault(min(evicted, key=name_of)) if len(evicted) >= max(3, workload.wanted + 1) else None

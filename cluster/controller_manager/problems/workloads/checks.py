@@ -9,12 +9,13 @@ from cluster.controller_manager.policy.resource_quota import QUOTAS
 from cluster.controller_manager.problems.hosts import planned
 from cluster.controller_manager.problems.observed import Check
 from cluster.controller_manager.problems.workloads import applications, claims, jobs, owners, routes, waiting_objects
+from cluster.controller_manager.problems.workloads.refusals import LIMIT_RANGES
 from cluster.controller_manager.problems.workloads.sources import SECRETS, WARNINGS, WEBHOOKS
 from cluster.controller_manager.workloads.controller_revision import REVISIONS
 from cluster.data.kinds import CLAIMS
 
 _CLAIMS = (*owners.KINDS, CLAIMS, STORAGE_CLASSES, WARNINGS)
-_PODS = (*_CLAIMS, *planned.KINDS, resources.CONFIG_MAPS, SECRETS, QUOTAS, *WEBHOOKS)
+_PODS = (*_CLAIMS, *planned.KINDS, resources.CONFIG_MAPS, SECRETS, QUOTAS, LIMIT_RANGES, *WEBHOOKS)
 _OUTAGES = (*_PODS, REVISIONS, resources.SERVICES)
 
 CHECKS = (

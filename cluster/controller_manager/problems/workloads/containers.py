@@ -72,15 +72,6 @@ def containers_of(pod: Object) -> Iterator[Container]:
                 yield Container(pod, spec, by_name[spec["name"]], specs == "initContainers" and not is_sidecar(spec))
 
 
-def has_restarted_often(pod: Object) -> bool:
-    """A quick test that spares most Pods the others."""
-    for field in ("containerStatuses", "initContainerStatuses"):
-        for status in pod["status"].get(field) or ():
-            if status.get("restartCount", 0) >= 2:
-                return True
-    return False
-
-
 def is_looping(container: Container, now: float) -> bool:
     """
     Return whether a container exits again and again without having served.

@@ -38,7 +38,8 @@ def outages_in(observed: Observed) -> list[Outage]:
     now, silent, found = observed.now.timestamp(), observed.shared(silent_nodes), []
     workloads = [each for each in observed.shared(owners_in).workloads if each.wanted and not each.is_task]
     for workload in workloads:
-        unready = [pod for pod in workload.pods if not is_serving(pod, silent, now)]
+        is_hit = silent and any(pod["spec"].get("nodeName") in silent for pod in workload.pods)
+        unready = [pod for pod in (workload.pods if is_hit else workload.unsettled) if not is_serving(pod, silent, now)]
         is_short = len(workload.pods) - len(unready) < workload.wanted
         if (is_short or unready or _is_behind(workload)) and (outage := _outage(observed, workload, unready)):
             found.append(outage)
@@ -58,13 +59,12 @@ def _outage(observed: Observed, workload: Workload, unready: Sequence[Object]) -
     faults = _faults(observed, workload, unready)
     if not faults:
         late = deadline_fault(workload)
-        return late and Outage(STUCK["Deployment"], workload, with_way_out(workload, rollout, None, late))
+        return Outage(STUCK["Deployment"], workload, with_way_out(workload, rollout, None, late)) if late else None
     # Before a workload is down, each of its Pods has had its time to start.
     pod, fault = min(faults, key=lambda each: _rank(each[1], latest_first=not serving))
     if not serving and fault.since:
-        fault = replace(
-            fault, since=max(fault.since, *(each.since for _, each in faults if each.cause != "Terminating"))
-        )
+        times = (each.since for _, each in faults if each is fault or each.cause != "Terminating")
+        fault = replace(fault, since=max(times))
     is_new = rollout is not None and (pod is None or any(pod is each for each in rollout.new_pods))
     is_stuck = has_enough or (is_new and not fault.caused_by and not workload.obj["spec"].get("paused"))
     reason = DOWN if not serving else STUCK[workload.about.kind] if is_stuck else DEGRADED

@@ -1,7 +1,7 @@
 """Groups the Pods by the workload that a user knows them by. Pure."""
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from cluster.api.resources import DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, REPLICA_SETS
@@ -32,6 +32,8 @@ class Workload:
     replica_sets: list[Object] = field(default_factory=list)
     is_task: bool = False
     """Its Pods run to completion."""
+    unsettled: list[Object] = field(default_factory=list)
+    """The Pods that are not ready, are being deleted or have restarted twice. The others need no closer look."""
 
     @property
     def creator(self) -> Object:
@@ -59,10 +61,12 @@ class Owners:
 def owners_in(observed: Observed) -> Owners:
     """Use it with `observed.shared`."""
     pods: dict[str, list[Object]] = defaultdict(list)
+    unsettled = set()
     for pod in observed.all(PODS):
-        owner = controller_of(pod)
-        is_bare = owner is None or owner["kind"] == "Node"  # that is the mirror of a static Pod
-        pods[pod["metadata"]["uid"] if is_bare or owner is None else owner["uid"]].append(pod)
+        owner = controller_of(pod)  # a Node owns the mirror of a static Pod
+        pods[pod["metadata"]["uid"] if owner is None or owner["kind"] == "Node" else owner["uid"]].append(pod)
+        if not _is_settled(pod):
+            unsettled.add(id(pod))
     drills = frozenset(name_of(each) for each in observed.all(NAMESPACES) if is_drill_namespace(each))
     owners, found = Owners([], pods, drills), dict[str, Workload]()
     for kind in _CONTROLLERS:
@@ -70,16 +74,32 @@ def owners_in(observed: Observed) -> Owners:
             uid, status = obj["metadata"]["uid"], obj.get("status") or {}
             wanted = status.get("desiredNumberScheduled", 0) if kind is DAEMON_SETS else desired_replicas(obj)
             found[uid] = Workload(ref_to(kind.kind, obj), obj, wanted, pods.get(uid, []))
-    for replica_set in observed.all(REPLICA_SETS):
-        _add_replica_set(found, replica_set, pods.get(replica_set["metadata"]["uid"], []))
+    replica_sets = {each["metadata"]["uid"]: each for each in observed.all(REPLICA_SETS)}
+    for uid, replica_set in replica_sets.items():
+        _add_replica_set(found, replica_set, pods.get(uid, ()))
     for uid, group in pods.items():
-        if uid not in found and (workload := _without_controller(uid, group)):
+        if uid not in found and uid not in replica_sets and (workload := _without_controller(uid, group)):
             found[uid] = workload
     owners.workloads.extend(each for each in found.values() if not owners.is_ignored(each.obj))
+    for each in owners.workloads if unsettled else ():
+        each.unsettled = [pod for pod in each.pods if id(pod) in unsettled]
     return owners
 
 
-def _add_replica_set(found: dict[str, Workload], replica_set: Object, pods: list[Object]) -> None:
+def _is_settled(pod: Object) -> bool:
+    """It runs for each Pod in each pass, so it makes no calls."""
+    status = pod["status"]
+    for name in ("containerStatuses", "initContainerStatuses"):
+        for container in status.get(name) or ():
+            if container.get("restartCount", 0) >= 2:
+                return False
+    for condition in status.get("conditions") or ():
+        if condition["type"] == "Ready":
+            return condition["status"] == "True" and "deletionTimestamp" not in pod["metadata"]
+    return False
+
+
+def _add_replica_set(found: dict[str, Workload], replica_set: Object, pods: Sequence[Object]) -> None:
     owner, metadata = controller_of(replica_set), replica_set["metadata"]
     if owner is None or (owner["apiVersion"], owner["kind"]) not in _BUILT_IN:
         about = Ref(owner["kind"], metadata["namespace"], owner["name"]) if owner else ref_to("ReplicaSet", replica_set)

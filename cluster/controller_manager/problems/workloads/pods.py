@@ -14,7 +14,6 @@ from cluster.controller_manager.problems.workloads.containers import (
     PREPARING_SECONDS,
     container_fault,
     containers_of,
-    has_restarted_often,
     is_looping,
 )
 from cluster.controller_manager.problems.workloads.faults import (
@@ -47,7 +46,7 @@ _SETUP_FAILURES = {
 def is_serving(pod: Object, silent: Collection[str], now: float) -> bool:
     if not is_ready(pod) or "deletionTimestamp" in pod["metadata"] or pod["spec"].get("nodeName") in silent:
         return False
-    return not has_restarted_often(pod) or not any(is_looping(each, now) for each in containers_of(pod))
+    return not any(is_looping(each, now) for each in containers_of(pod))
 
 
 def pod_fault(observed: Observed, pod: Object) -> Fault:

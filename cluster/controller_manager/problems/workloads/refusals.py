@@ -3,21 +3,23 @@
 import json
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import product
 
 from cluster.api.pod_security import PRIVILEGED, label_command, level_of
 from cluster.api.quota import Usage
-from cluster.api.resources import NAMESPACES
+from cluster.api.resources import NAMESPACES, named
 from cluster.controller_manager.policy.resource_quota import QUOTAS
 from cluster.controller_manager.problems.observed import Observed
 from cluster.controller_manager.problems.workloads.faults import Fault, created_at, kubectl, owner_note, ref_to
 from cluster.controller_manager.problems.workloads.sources import REPEATED_WITHIN, WEBHOOKS, warnings_about
 from cluster.data.kinds import MANAGED
 from cluster.machinery.causes import Cause
-from cluster.machinery.objects import Object, labels_of
+from cluster.machinery.objects import Object, labels_of, name_of
 from cluster.machinery.quantity import Quantity
 from cluster.problems import Ref
 from cluster.shell_quoting import shell_command
 
+LIMIT_RANGES = named("limitranges")
 WEBHOOK = "AdmissionWebhook"
 _MISSING = "Create it, or correct its name in the Pod template."
 _REFUSALS = {
@@ -35,8 +37,23 @@ def refusal_fault(observed: Observed, creator: Object, created: Sequence[Object]
     progress = max(map(created_at, created), default=0.0)
     recent = max(progress, observed.now.timestamp() - REPEATED_WITHIN)
     failures = [each for each in warnings_about(observed, creator, ("FailedCreate",)) if each.last >= recent]
-    fault = _explained(observed, ref_to(creator["kind"], creator), failures[0].cause, missing) if failures else None
+    if not failures:
+        return None
+    cause = failures[0].cause if failures[0].cause.reason else _low_default_limit(observed, creator)
+    fault = _explained(observed, ref_to(creator["kind"], creator), cause, missing)
     return fault and replace(fault, since=max(progress, min(each.first for each in failures)))
+
+
+def _low_default_limit(observed: Observed, creator: Object) -> Cause:
+    """A default limit below a container's request makes the Pod invalid, so admission does not name the LimitRange."""
+    containers = (creator["spec"].get("template") or {}).get("spec", {}).get("containers") or ()
+    for limit_range in observed.all(LIMIT_RANGES, creator["metadata"]["namespace"]):
+        for item, container in product(limit_range["spec"].get("limits") or (), containers):
+            own, defaults = container.get("resources") or {}, item.get("default") or {}
+            for name in defaults.keys() - (own.get("limits") or {}).keys():
+                if Quantity.parse(defaults[name]) < Quantity.parse((own.get("requests") or {}).get(name, "0")):
+                    return Cause("LimitRange", name_of(limit_range))
+    return Cause("")
 
 
 def _explained(observed: Observed, creator: Ref, cause: Cause, missing: int) -> Fault | None:

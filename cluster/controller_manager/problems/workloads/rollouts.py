@@ -6,7 +6,14 @@ from typing import NamedTuple
 
 from cluster.controller_manager.pods import condition, is_active
 from cluster.controller_manager.problems.observed import Observed
-from cluster.controller_manager.problems.workloads.faults import Fault, kubectl, owner_note, ref_to, seconds_of
+from cluster.controller_manager.problems.workloads.faults import (
+    Fault,
+    changed_at,
+    created_at,
+    kubectl,
+    owner_note,
+    ref_to,
+)
 from cluster.controller_manager.problems.workloads.owners import Workload
 from cluster.controller_manager.workloads.controller_revision import HASH_LABEL, REVISIONS
 from cluster.controller_manager.workloads.deployment_revisions import revision_of
@@ -34,7 +41,10 @@ def _of_deployment(workload: Workload) -> Rollout | None:
         return None
     serving = [each for each in older if (each.get("status") or {}).get("readyReplicas")]
     new_pods = [pod for pod in workload.pods if newest["metadata"]["uid"] in owner_uids(pod)]
-    return Rollout(new_pods, revision_of((serving or older)[-1]))
+    # A revision that was created when the Deployment was already unavailable has never worked.
+    is_available = (condition(workload.obj, "Available") or {}).get("status") == "True"
+    earlier = [each for each in older if is_available or created_at(each) + 2 < changed_at(workload.obj, "Available")]
+    return Rollout(new_pods, max(map(revision_of, serving or earlier), default=0))
 
 
 def _by_revisions(observed: Observed, workload: Workload) -> Rollout | None:
@@ -57,15 +67,17 @@ def _by_revisions(observed: Observed, workload: Workload) -> Rollout | None:
 
 
 def with_way_out(workload: Workload, rollout: Rollout | None, pod: Object | None, fault: Fault) -> Fault:
-    """Return a fault of the template with the command that ends it, if the workload has another revision."""
+    """Return the fault with the command that ends it, if another revision of the workload may not have it."""
+    # A StatefulSet replaces a Pod only when it is ready, so it keeps a broken one of an earlier revision.
+    deletion = (
+        kubectl("delete", ref_to("Pod", pod), "--wait=false") if pod and workload.about.kind == "StatefulSet" else ""
+    )
+    if rollout and pod and not any(pod is each for each in rollout.new_pods):
+        is_held = deletion and is_active(pod) and not (fault.caused_by and fault.caused_by.kind == "Node")
+        remedy = "The template has changed since. Delete the Pod, so that the StatefulSet replaces it."
+        return replace(fault, remedy=remedy, command=deletion, caused_by=None, culprit=None) if is_held else fault
     if not fault.is_in_template:
         return fault
-    # A StatefulSet replaces a Pod only when it is ready, so it keeps a broken one of an earlier revision.
-    deletion = kubectl("delete", ref_to("Pod", pod)) if pod and workload.about.kind == "StatefulSet" else ""
-    if rollout and pod and not any(pod is each for each in rollout.new_pods):
-        is_held = deletion and labels_of(pod).get(HASH_LABEL) != workload.obj["status"].get("currentRevision")
-        remedy = "The template has changed since. Delete the Pod, so that the StatefulSet replaces it."
-        return replace(fault, remedy=remedy, command=deletion) if is_held else fault
     if workload.about.kind == workload.obj["kind"] and (note := owner_note(workload.obj)):
         return replace(fault, remedy=f"{fault.remedy} {note}")
     if not rollout or not rollout.good_revision or workload.obj["spec"].get("paused"):
@@ -79,14 +91,13 @@ def with_way_out(workload: Workload, rollout: Rollout | None, pod: Object | None
 
 def deadline_fault(workload: Workload) -> Fault | None:
     """Return the fault of a Deployment whose rollout has exceeded its own deadline."""
-    progressing = condition(workload.obj, "Progressing") or {}
-    if progressing.get("reason") != "ProgressDeadlineExceeded":
+    if (condition(workload.obj, "Progressing") or {}).get("reason") != "ProgressDeadlineExceeded":
         return None
     return Fault(
         "ProgressDeadline",
         "It has made no progress within its deadline.",
         "Check its new Pods.",
         kubectl("describe", workload.about),
-        seconds_of(progressing.get("lastTransitionTime")),
+        changed_at(workload.obj, "Progressing"),
         is_in_template=True,
     )

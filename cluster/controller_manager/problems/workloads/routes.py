@@ -17,7 +17,7 @@ from cluster.controller_manager.problems.workloads.faults import Fault, kubectl,
 from cluster.controller_manager.problems.workloads.outages import DOWN
 from cluster.controller_manager.problems.workloads.owners import owners_in
 from cluster.controller_manager.problems.workloads.sources import SECRETS
-from cluster.data.kinds import MANAGED
+from cluster.data.kinds import FEDERATION, MANAGED
 from cluster.ingress.denials import denied_ingresses
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of, name_of
 from cluster.problems import Problem, Ref, Severity
@@ -27,6 +27,7 @@ from cluster.wording import printable
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
 KINDS = (INGRESSES, CLASSES, HTTP_ROUTES, resources.SERVICES, resources.ENDPOINT_SLICES, SECRETS)
 NO_BACKEND = "RouteWithoutBackend"
+_BOOKKEEPING = ("meta.helm.sh/", "kubectl.kubernetes.io/", "cert-manager.io/", FEDERATION)
 _ISSUING_SECONDS = 300.0
 
 Backend = tuple[str, int | str]
@@ -175,7 +176,14 @@ def _unserved_route(about: Ref, route: Object, types: Sequence[str]) -> Fault | 
 
 def _denials(observed: Observed, ingresses: Sequence[Object]) -> Iterator[Problem]:
     services, secrets = observed.objects[resources.SERVICES].get, observed.objects[SECRETS].get
-    for denied in denied_ingresses(ingresses, observed.all(CLASSES), services, secrets):
+
+    def is_annotated(ingress: Object) -> bool:
+        """Parsing takes most of the time of this check, and only annotations deny requests."""
+        namespace = ingress["metadata"]["namespace"]
+        backends = (services(Key(namespace, name)) or {} for name, _ in _backends_of_ingress(ingress, is_managed=True))
+        return any(not key.startswith(_BOOKKEEPING) for each in (ingress, *backends) for key in annotations_of(each))
+
+    for denied in denied_ingresses(filter(is_annotated, ingresses), observed.all(CLASSES), services, secrets):
         about = Ref(denied.kind, denied.namespace, denied.name)
         text = f"{about} has an annotation that cannot be enforced: {printable('; '.join(map(str, denied.denials)))}."
         remedy = "Correct the annotation. The command serves the requests without that restriction, to everyone."

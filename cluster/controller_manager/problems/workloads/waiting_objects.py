@@ -9,8 +9,10 @@ from cluster.controller_manager.pods import condition
 from cluster.controller_manager.problems.observed import Observed
 from cluster.controller_manager.problems.workloads.faults import Fault, kubectl, ref_to, seconds_of
 from cluster.machinery.objects import is_being_deleted
-from cluster.problems import Problem
+from cluster.problems import Problem, Ref
 
+_INGRESS = Ref("Service", "kube-system", "ingress")
+"""Without an address pool, clients use the addresses of the ingress nodes."""
 _OBSTACLES = {
     "NamespaceDeletionDiscoveryFailure": (
         "ApiUnavailable",
@@ -47,9 +49,14 @@ def find_services_without_address(observed: Observed) -> Iterator[Problem]:
             if (condition(service, BALANCED) or {}).get("status") == "False":
                 remedy = "Its Events say why. Add addresses to the pool, or use an Ingress instead."
                 fault = Fault("NoAddress", "No pool has an address for it.", remedy, describe)
-            else:
-                remedy = "Check its Events and its loadBalancerClass."
+            elif about == _INGRESS:
+                continue
+            elif service["spec"].get("loadBalancerClass"):
+                remedy = "Check the controller of its loadBalancerClass."
                 fault = Fault("NoController", "No controller has created its load balancer.", remedy, describe)
+            else:
+                remedy = "Add an address pool, or use an Ingress instead. In a cloud, read its Events."
+                fault = Fault("NoAddress", "No pool or provider has given it one.", remedy, describe)
             lead = f"{about} has no external address."
             yield fault.problem("LoadBalancerPending", about, lead, grace=120, delay=300)
 
