@@ -14,6 +14,7 @@ import yaml
 
 from cluster import text_file
 from cluster.cli_support.operator_files import home_folder
+from cluster.machinery.kubeconfig.build import kubeconfig_of
 from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
@@ -39,32 +40,16 @@ def render(
         pki: The directory with ca.crt, admin.crt and admin.key.
         private: The URL of each server behind NAT, and its URL in its own network.
     """
-    return {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "preferences": {},
-        "clusters": [
-            {
-                "name": name,
-                "cluster": {
-                    "server": server,
-                    "certificate-authority-data": _read_base64(pki / "ca.crt"),
-                    "extensions": [servers_extension(servers, private)],
-                },
-            }
-        ],
-        "users": [
-            {
-                "name": name,
-                "user": {
-                    "client-certificate-data": _read_base64(pki / "admin.crt"),
-                    "client-key-data": _read_base64(pki / "admin.key"),
-                },
-            }
-        ],
-        "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-        "current-context": name,
+    cluster = {
+        "server": server,
+        "certificate-authority-data": _read_base64(pki / "ca.crt"),
+        "extensions": [servers_extension(servers, private)],
     }
+    login = {
+        "client-certificate-data": _read_base64(pki / "admin.crt"),
+        "client-key-data": _read_base64(pki / "admin.key"),
+    }
+    return {"apiVersion": "v1", "kind": "Config", "preferences": {}} | kubeconfig_of(name, cluster, login)
 
 
 def to_bytes(config: Mapping[str, Any]) -> bytes:

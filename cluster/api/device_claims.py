@@ -1,6 +1,6 @@
 """Accessors for the objects of dynamic resource allocation that several components read. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cluster.machinery.objects import Object
 
@@ -32,3 +32,13 @@ def rule_selects(rule: Object, driver: str, pool: str, device: str) -> bool:
     selector = rule["spec"].get("deviceSelector")
     values = {"driver": driver, "pool": pool, "device": device}
     return selector is not None and all(selector.get(field) in (None, value) for field, value in values.items())
+
+
+def claims_of(pod: Object) -> Iterator[tuple[Object, str | None]]:
+    """Yield each Pod claim with its ResourceClaim name: None if not yet created, "" if none is needed."""
+    claim_names = {
+        status["name"]: status.get("resourceClaimName") or ""
+        for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
+    }
+    for pod_claim in pod["spec"].get("resourceClaims") or ():
+        yield pod_claim, pod_claim.get("resourceClaimName") or claim_names.get(pod_claim["name"])

@@ -2,12 +2,23 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from typing import Any
 
 from cluster.api.device_claims import extended_claim_name
 from cluster.machinery.objects import Object
 
 Name = tuple[str, str]
 """Namespace and name."""
+_SECRET_VOLUMES = {
+    "azureFile": "secretName",
+    "cephfs": "secretRef",
+    "flexVolume": "secretRef",
+    "iscsi": "secretRef",
+    "rbd": "secretRef",
+    "scaleIO": "secretRef",
+    "storageos": "secretRef",
+    "csi": "nodePublishSecretRef",
+}
 
 
 @dataclass(slots=True)
@@ -18,10 +29,6 @@ class PodReferences:
 
     def names(self, resource: str) -> set[Name]:
         return self.by_resource.get(resource) or set()
-
-    def add(self, other: "PodReferences") -> None:
-        for resource, names in other.by_resource.items():
-            self.by_resource.setdefault(resource, set()).update(names)
 
     def note(self, resource: str, namespace: str, name: str | None) -> None:
         if name:
@@ -49,9 +56,13 @@ def references_of(pod: Object) -> PodReferences:
     for reference in spec.get("imagePullSecrets") or ():
         references.note("secrets", namespace, reference.get("name"))
     for container in containers_of(spec):
-        _container(references, namespace, container)
+        for kind, name in environment_references(container):
+            references.note(f"{kind.lower()}s", namespace, name)
     for volume in spec.get("volumes") or ():
-        _volume(references, namespace, metadata.get("name") or "", volume)
+        for kind, name in volume_references(volume):
+            references.note(f"{kind.lower()}s", namespace, name)
+        if "ephemeral" in volume and metadata.get("name"):
+            references.note("persistentvolumeclaims", namespace, f"{metadata['name']}-{volume.get('name')}")
     for claim in spec.get("resourceClaims") or ():
         references.note("resourceclaims", namespace, claim.get("resourceClaimName"))
     for claim in (pod.get("status") or {}).get("resourceClaimStatuses") or ():
@@ -60,30 +71,28 @@ def references_of(pod: Object) -> PodReferences:
     return references
 
 
-def _container(references: PodReferences, namespace: str, container: Object) -> None:
+def environment_references(container: Object) -> Iterator[tuple[str, Any]]:
+    """Yield the kind and the name of what a container's variables come from. A name may be None."""
     for source in container.get("envFrom") or ():
-        references.note("secrets", namespace, (source.get("secretRef") or {}).get("name"))
-        references.note("configmaps", namespace, (source.get("configMapRef") or {}).get("name"))
+        yield "ConfigMap", (source.get("configMapRef") or {}).get("name")
+        yield "Secret", (source.get("secretRef") or {}).get("name")
     for variable in container.get("env") or ():
         source = variable.get("valueFrom") or {}
-        references.note("secrets", namespace, (source.get("secretKeyRef") or {}).get("name"))
-        references.note("configmaps", namespace, (source.get("configMapKeyRef") or {}).get("name"))
+        yield "ConfigMap", (source.get("configMapKeyRef") or {}).get("name")
+        yield "Secret", (source.get("secretKeyRef") or {}).get("name")
 
 
-def _volume(references: PodReferences, namespace: str, pod_name: str, volume: Object) -> None:
-    references.note("secrets", namespace, (volume.get("secret") or {}).get("secretName"))
-    references.note("configmaps", namespace, (volume.get("configMap") or {}).get("name"))
-    references.note("persistentvolumeclaims", namespace, (volume.get("persistentVolumeClaim") or {}).get("claimName"))
-    if "ephemeral" in volume and pod_name:
-        references.note("persistentvolumeclaims", namespace, f"{pod_name}-{volume.get('name')}")
+def volume_references(volume: Object) -> Iterator[tuple[str, Any]]:
+    """Yield the kind and the name of what a volume needs. A name may be None."""
+    yield "ConfigMap", (volume.get("configMap") or {}).get("name")
+    yield "Secret", (volume.get("secret") or {}).get("secretName")
+    yield "PersistentVolumeClaim", (volume.get("persistentVolumeClaim") or {}).get("claimName")
     for source in (volume.get("projected") or {}).get("sources") or ():
-        references.note("secrets", namespace, (source.get("secret") or {}).get("name"))
-        references.note("configmaps", namespace, (source.get("configMap") or {}).get("name"))
-    references.note("secrets", namespace, (volume.get("azureFile") or {}).get("secretName"))
-    for kind in ("csi", "cephfs", "flexVolume", "rbd", "scaleIO", "iscsi", "storageos"):
-        source = volume.get(kind) or {}
-        field_name = "nodePublishSecretRef" if kind == "csi" else "secretRef"
-        references.note("secrets", namespace, (source.get(field_name) or {}).get("name"))
+        yield "ConfigMap", (source.get("configMap") or {}).get("name")
+        yield "Secret", (source.get("secret") or {}).get("name")
+    for source_kind, reference in _SECRET_VOLUMES.items():
+        secret_reference = (volume.get(source_kind) or {}).get(reference)
+        yield "Secret", secret_reference.get("name") if isinstance(secret_reference, dict) else secret_reference
 
 
 def optional_names(spec: Object) -> set[object]:

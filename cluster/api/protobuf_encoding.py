@@ -45,13 +45,21 @@ def envelope(data: bytes) -> bytes | None:
     message = message_for(api_version, kind)
     if message is None:
         return None
-    type_meta = _field(1, api_version.encode()) + _field(2, kind.encode())
-    return b"".join((MAGIC, _field(1, type_meta), _field(2, _message(message, obj)), _field(3, b""), _field(4, b"")))
+    type_meta = length_field(1, api_version.encode()) + length_field(2, kind.encode())
+    return b"".join(
+        (
+            MAGIC,
+            length_field(1, type_meta),
+            length_field(2, _message(message, obj)),
+            length_field(3, b""),
+            length_field(4, b""),
+        )
+    )
 
 
 def watch_event(event_type: bytes, data: bytes) -> bytes:
     """Encode a WatchEvent for a JSON object, preceded by its length. The event itself has no envelope."""
-    event = _field(1, event_type) + _field(2, _field(1, envelope(data) or data))
+    event = length_field(1, event_type) + length_field(2, length_field(1, envelope(data) or data))
     return struct.pack("!I", len(event)) + event
 
 
@@ -59,7 +67,7 @@ def _message(message: str, obj: Object) -> bytes:
     named, inline = _encoders(message)
     encoded = b""
     for number, inner in inline:
-        encoded += _field(number, _message(inner, obj))
+        encoded += length_field(number, _message(inner, obj))
     for name, value in obj.items():
         if value is not None and name in named:
             encoded += named[name](value)
@@ -78,7 +86,7 @@ def _field_encoder(field: messages.MessageField) -> _Encode:
     if field.many == "map":
         item = _value_encoder(2, field.type)
         return lambda entries: b"".join(
-            [_field(field.number, _field(1, key.encode()) + item(value)) for key, value in entries.items()]
+            [length_field(field.number, length_field(1, key.encode()) + item(value)) for key, value in entries.items()]
         )
     encode_value = _value_encoder(field.number, field.type)
     return (lambda values: b"".join(map(encode_value, values))) if field.many else encode_value
@@ -87,16 +95,16 @@ def _field_encoder(field: messages.MessageField) -> _Encode:
 def _value_encoder(number: int, kind: str) -> _Encode:
     """Return a function that encodes one value with its tag. A null in a list or map becomes the zero value."""
     if kind in ("int32", "int64", "bool"):
-        tag = _varint(number << 3 | _VARINT)
-        return lambda value: tag + _varint(int(value or 0))
+        tag = varint(number << 3 | _VARINT)
+        return lambda value: tag + varint(int(value or 0))
     if kind == "double":
-        tag = _varint(number << 3 | _FIXED64)
+        tag = varint(number << 3 | _FIXED64)
         return lambda value: tag + struct.pack("<d", value or 0)
-    tag, content = _varint(number << 3 | _LENGTH), _content_encoder(kind)
+    tag, content = varint(number << 3 | _LENGTH), _content_encoder(kind)
 
     def encode(value: Any) -> bytes:
         data = b"" if value is None else content(value)
-        return tag + (_SMALL[len(data)] if len(data) < 0x80 else _varint(len(data))) + data
+        return tag + (_SMALL[len(data)] if len(data) < 0x80 else varint(len(data))) + data
 
     return encode
 
@@ -105,9 +113,9 @@ def _content_encoder(kind: str) -> _Encode:
     if kind in _SPECIAL:
         return _SPECIAL[kind]
     if kind in RAW_JSON:
-        return lambda value: _field(1, orjson.dumps(value))
+        return lambda value: length_field(1, orjson.dumps(value))
     if kind.rpartition(".")[2] in ITEM_LISTS:
-        return lambda values: b"".join([_field(1, value.encode()) for value in values])
+        return lambda values: b"".join([length_field(1, value.encode()) for value in values])
     if kind.startswith("apiextensions.v1.JSONSchemaPropsOr"):
         return functools.partial(_union, kind)
     return functools.partial(_message, kind)
@@ -121,7 +129,11 @@ def _union(kind: str, value: Any) -> bytes:
 
 
 def _int_or_string(value: int | str) -> bytes:
-    return _integer(1, 1) + _field(3, value.encode()) if isinstance(value, str) else _integer(1, 0) + _integer(2, value)
+    return (
+        _integer(1, 1) + length_field(3, value.encode())
+        if isinstance(value, str)
+        else _integer(1, 0) + _integer(2, value)
+    )
 
 
 @memoized("protobuf_times", 512 * KIB)
@@ -137,7 +149,7 @@ def _duration(text: str) -> bytes:
 _SPECIAL: Mapping[str, _Encode] = {
     "string": str.encode,
     "bytes": base64.b64decode,
-    "Quantity": lambda value: _field(1, str(value).encode()),
+    "Quantity": lambda value: length_field(1, str(value).encode()),
     "IntOrString": _int_or_string,
     "meta.v1.Time": _time,
     "meta.v1.MicroTime": _time,
@@ -145,15 +157,15 @@ _SPECIAL: Mapping[str, _Encode] = {
 }
 
 
-def _field(number: int, data: bytes) -> bytes:
-    return _varint(number << 3 | _LENGTH) + _varint(len(data)) + data
+def length_field(number: int, data: bytes) -> bytes:
+    return varint(number << 3 | _LENGTH) + varint(len(data)) + data
 
 
 def _integer(number: int, value: int) -> bytes:
-    return _varint(number << 3 | _VARINT) + _varint(value)
+    return varint(number << 3 | _VARINT) + varint(value)
 
 
-def _varint(number: int) -> bytes:
+def varint(number: int) -> bytes:
     if 0 <= number < 0x80:
         return _SMALL[number]
     number &= 2**64 - 1  # negative numbers are sign-extended to 64 bits

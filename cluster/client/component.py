@@ -22,6 +22,7 @@ from cluster.client.leader_election import ElectionSettings, LeaderElector, Lead
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.process import flag_values
+from cluster.process.flag_values import boolean
 from cluster.process.service import run_service, run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
@@ -32,17 +33,9 @@ Checks = Callable[[], Mapping[str, Check]]
 LEADING = Gauge("leader_election_master_status", "1 while this instance leads.", ("name",))
 
 
-def go_bool(text: str) -> bool:
-    if text.lower() in ("true", "t", "1"):
-        return True
-    if text.lower() in ("false", "f", "0"):
-        return False
-    raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
-
-
 def add_bool(parser: argparse._ActionsContainer, name: str, default: bool, text: str) -> None:
     """Add a Go-style boolean flag that accepts `--x`, `--x=true` and `--x=false`."""
-    parser.add_argument(name, type=go_bool, nargs="?", const=True, default=default, help=text)
+    parser.add_argument(name, type=boolean, nargs="?", const=True, default=default, help=text)
 
 
 def add_secure_port_flags(parser: argparse.ArgumentParser, port: int) -> None:

@@ -11,26 +11,11 @@ from cluster.client.rest import ApiClient
 from cluster.client.server_pool import SHARED_WITH_WATCHES
 from cluster.dns.federations import ConfigError, NameSettings, read_federations, read_forward_zone
 from cluster.dns.listening import InterfaceError
-from cluster.dns.server_addresses import Resolver
 from cluster.dns.service import DnsSettings, serve_dns
-from cluster.process.flag_values import address_and_port, port
+from cluster.process.flag_values import address_and_port, explained, port
 from cluster.process.service import run_service, run_until_signal, start_logging
 
 log = logging.getLogger("cluster.dns")
-
-
-def federations(text: str) -> dict[str, str]:
-    try:
-        return read_federations(text)
-    except ConfigError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
-
-
-def forward_zone(text: str) -> tuple[str, list[Resolver]]:
-    try:
-        return read_forward_zone(text)
-    except ConfigError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def parse_flags(argv: list[str]) -> argparse.Namespace:
@@ -47,14 +32,14 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--forward", type=Path, default=Path("/etc/resolv.conf"), help="resolv.conf for external names")
     parser.add_argument(
         "--federations",
-        type=federations,
+        type=explained(read_federations, ConfigError),
         default={},
         metavar="NAME=DOMAIN,…",
         help="federations for which service.namespace.NAME.svc is resolved; see also ConfigMap kube-system/kube-dns",
     )
     parser.add_argument(
         "--forward-zone",
-        type=forward_zone,
+        type=explained(read_forward_zone, ConfigError),
         action="append",
         default=[],
         metavar="ZONE=ADDRESS[:PORT],…",

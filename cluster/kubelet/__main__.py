@@ -23,7 +23,7 @@ from cluster.kubelet.configuration import (
     seconds,
 )
 from cluster.kubelet.images.credential_provider_config import load_providers
-from cluster.process.flag_values import port
+from cluster.process.flag_values import boolean, explained, port
 from cluster.process.logging_setup import log_to_stderr
 
 log = logging.getLogger(__name__)
@@ -33,12 +33,6 @@ _IGNORED_FLAGS = {
     "--volume-plugin-dir": "", "--cert-dir": "",
 }  # fmt: skip
 """Upstream flags that appear in unit files and are accepted but ignored."""
-
-
-def _true(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        raise argparse.ArgumentTypeError(f"expected true or false, got {text!r}")
-    return text.lower() == "true"
 
 
 def parser() -> argparse.ArgumentParser:
@@ -52,7 +46,7 @@ def parser() -> argparse.ArgumentParser:
     text("--node-ip", dest="node_ips", help="IP of the Node, or two separated by a comma")
     text("--node-labels", help="labels for the Node: key=value,…")
     text("--register-with-taints", dest="taints", help="taints for a new Node: key=value:Effect,…")
-    text("--register-node", dest="register_node", type=_true, nargs="?", const=True)
+    text("--register-node", dest="register_node", type=boolean, nargs="?", const=True)
     text("--provider-id", dest="provider_id")
     text("--container-runtime-endpoint", dest="runtime_endpoint", help=f"default unix://{house.CONTAINERD_SOCKET}")
     text("--root-dir", dest="root_dir", help=f"volumes and state, default {house.KUBELET_DIR}")
@@ -70,13 +64,13 @@ def parser() -> argparse.ArgumentParser:
     text("--tls-cert-file", dest="tls_cert_file")
     text("--tls-private-key-file", dest="tls_key_file")
     text("--client-ca-file", dest="client_ca_file")
-    text("--rotate-certificates", dest="rotate_certificates", type=_true, nargs="?", const=True)
-    text("--rotate-server-certificates", dest="rotate_server_certificate", type=_true, nargs="?", const=True)
+    text("--rotate-certificates", dest="rotate_certificates", type=boolean, nargs="?", const=True)
+    text("--rotate-server-certificates", dest="rotate_server_certificate", type=boolean, nargs="?", const=True)
     text("--address", dest="address")
     text("--port", dest="port", type=port, help="HTTPS: logs, exec, metrics; 0 disables it")
     text("--healthz-bind-address", dest="healthz_address")
     text("--healthz-port", dest="healthz_port", type=port, help="HTTP on loopback; 0 disables it")
-    text("--anonymous-auth", dest="anonymous_auth", type=_true, nargs="?", const=True)
+    text("--anonymous-auth", dest="anonymous_auth", type=boolean, nargs="?", const=True)
     text("--authorization-mode", dest="authorization_mode", choices=("Webhook", "AlwaysAllow"))
     text("--max-pods", dest="max_pods", type=int)
     text("--allowed-unsafe-sysctls", dest="allowed_unsafe_sysctls", help="comma-separated names or patterns*")
@@ -96,19 +90,17 @@ def parser() -> argparse.ArgumentParser:
     text("--kube-reserved", dest="kube_reserved")
     text("--eviction-memory", dest="eviction_memory", help="memory.available below this is MemoryPressure")
     text("--eviction-disk", dest="eviction_disk", help="nodefs.available below this is DiskPressure")
-    text("--node-status-update-frequency", dest="status_interval", type=_seconds)
-    text("--sync-frequency", dest="volume_interval", type=_seconds, help="how often mounted files are refreshed")
+    text("--node-status-update-frequency", dest="status_interval", type=explained(seconds, SettingsError))
+    text(
+        "--sync-frequency",
+        dest="volume_interval",
+        type=explained(seconds, SettingsError),
+        help="how often mounted files are refreshed",
+    )
     text("-v", "--v", dest="verbosity", type=int, default=0)
     for ignored in _IGNORED_FLAGS:
         text(ignored, dest="ignored", help=argparse.SUPPRESS)
     return p
-
-
-def _seconds(text: str) -> float:
-    try:
-        return seconds(text)
-    except SettingsError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def build_settings(options: argparse.Namespace) -> KubeletSettings:

@@ -54,3 +54,13 @@ def _encoded(value: Any) -> bytes:
         return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
     except orjson.JSONEncodeError:  # YAML can have an integer of more than 64 bits
         return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
+
+
+def contains(present: Any, wanted: Any) -> bool:
+    """Return whether `present` includes everything in `wanted`. A server may have added fields, but no items."""
+    if isinstance(wanted, dict):
+        return isinstance(present, dict) and all(contains(present.get(key), value) for key, value in wanted.items())
+    if isinstance(wanted, list):
+        same = isinstance(present, list) and len(present) == len(wanted)
+        return same and all(contains(item, other) for item, other in zip(present, wanted, strict=True))
+    return json_equal(present, wanted)

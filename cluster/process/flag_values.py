@@ -2,10 +2,13 @@
 
 import argparse
 import ipaddress
+from collections.abc import Callable
+from typing import TypeVar
 
 from cluster.durations import go_seconds
 
 HIGHEST_PORT = 65535
+Value = TypeVar("Value")
 
 
 def port(text: str) -> int:
@@ -15,12 +18,27 @@ def port(text: str) -> int:
     return int(text)
 
 
-def duration(text: str) -> float:
-    """Parse a duration such as `1m30s` into seconds. Raises ArgumentTypeError."""
-    try:
-        return go_seconds(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
+def explained(parse: Callable[[str], Value], *errors: type[Exception]) -> Callable[[str], Value]:
+    """Return a type with which argparse prints the message of a ValueError or of these errors, and not its own."""
+    expected: tuple[type[Exception], ...] = (ValueError, *errors)
+
+    def parse_flag(text: str) -> Value:
+        try:
+            return parse(text)
+        except expected as error:
+            raise argparse.ArgumentTypeError(str(error)) from error
+
+    return parse_flag
+
+
+duration = explained(go_seconds)
+"""Parses a duration such as `1m30s` into seconds."""
+
+
+def boolean(text: str) -> bool:
+    if text.lower() not in ("true", "t", "1", "false", "f", "0"):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
+    return text.lower() in ("true", "t", "1")
 
 
 def address(text: str) -> str:

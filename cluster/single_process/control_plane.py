@@ -27,6 +27,7 @@ from cluster.apiserver.flags import options
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
+from cluster.machinery.kubeconfig.build import kubeconfig_of
 from cluster.machinery.status_errors import ServiceUnavailable, Timeout
 from cluster.process.atomic_file import write_atomically
 from cluster.process.error_messages import messages_of
@@ -172,14 +173,8 @@ def _flags(
 def _kubeconfig(url: str, identity: Identity) -> bytes:
     """Return the kubeconfig as JSON, which is valid YAML and avoids importing a YAML library."""
     authority = base64.b64encode(identity.ca.read_bytes()).decode()
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "current-context": _CONTEXT,
-        "clusters": [{"name": _CONTEXT, "cluster": {"server": url, "certificate-authority-data": authority}}],
-        "users": [{"name": _CONTEXT, "user": {"token": identity.tokens[ADMIN]}}],
-        "contexts": [{"name": _CONTEXT, "context": {"cluster": _CONTEXT, "user": _CONTEXT}}],
-    }
+    server = {"server": url, "certificate-authority-data": authority}
+    config = kubeconfig_of(_CONTEXT, server, {"token": identity.tokens[ADMIN]})
     return orjson.dumps(config, option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE)
 
 

@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import quote
 
 from cluster.clock import utc_now
+from cluster.machinery.kubeconfig.build import kubeconfig_of
 from cluster.net.server_verification import verifying_context
 from cluster.pki.authority import load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
@@ -42,15 +43,7 @@ def issue_user(pki: Path, url: str, name: str, groups: Sequence[str], namespace:
     user = User(name, folder / "kubeconfig", folder / "client.crt", folder / "client.key")
     server = {"server": url, "certificate-authority-data": _encoded(authority.certificate_pem)}
     login = {"client-certificate-data": _encoded(pair.certificate_pem), "client-key-data": _encoded(pair.key_pem)}
-    context = {"cluster": "hanse", "user": name, "namespace": namespace or "default"}
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "current-context": "hanse",
-        "clusters": [{"name": "hanse", "cluster": server}],
-        "users": [{"name": name, "user": login}],
-        "contexts": [{"name": "hanse", "context": context}],
-    }
+    config = kubeconfig_of("hanse", server, login, user=name, namespace=namespace or "default")
     write_atomically(user.certificate_file, pair.certificate_pem, durable=False)
     write_atomically(user.key_file, pair.key_pem, durable=False)
     write_atomically(user.kubeconfig, json.dumps(config).encode(), durable=False)

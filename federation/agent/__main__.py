@@ -20,17 +20,11 @@ from cluster.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster_
 from cluster.pki.authority import PkiError
 from cluster.pki.pinning import check_pin
 from cluster.process import open_files
+from cluster.process.flag_values import explained
 from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
 log = logging.getLogger(__name__)
-
-
-def _pin(text: str) -> str:
-    try:
-        return check_pin(text)
-    except PkiError as error:
-        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def _server(text: str) -> str:
@@ -51,7 +45,13 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     add("--cluster", required=True, help="name of this cluster in the federation")
     add("--federation-server", required=True, type=_server, help="https URL of the federation")
     add("--token-file", type=Path, help="file with the bootstrap token; needed until a certificate is issued")
-    add("--discovery-token-ca-cert-hash", action="append", type=_pin, default=[], help="hash of the federation's CA")
+    add(
+        "--discovery-token-ca-cert-hash",
+        action="append",
+        type=explained(check_pin, PkiError),
+        default=[],
+        help="hash of the federation's CA",
+    )
     add("--kubeconfig", help="kubeconfig for this cluster (default: in-cluster configuration)")
     add("--member-server", default="", help="external URL of this cluster's API (default: from the kubeconfig)")
     add_bool(parser, "--tunnel", True, "let the federation access this cluster's API through a tunnel")

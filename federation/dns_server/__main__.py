@@ -10,10 +10,10 @@ from pathlib import Path
 from cluster.client.component import add_secure_port_flags, serving_secure_port
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
-from cluster.process.flag_values import port
+from cluster.process.flag_values import explained, port
 from cluster.process.service import run_service, run_until_signal, start_logging
-from federation.dns.key_files import KeyFileError, TsigSecret, read_key_file
-from federation.dns.secondaries import Secondary, read_secondary
+from federation.dns.key_files import read_key_file
+from federation.dns.secondaries import read_secondary
 from federation.dns_server.service import DnsServerSettings, serve
 
 log = logging.getLogger("federation.dns_server")
@@ -24,20 +24,6 @@ def name_server(text: str) -> tuple[str, str]:
     if not name:
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=ADDRESS, e.g. ns1.example.com=192.0.2.1")
     return name.rstrip(".").lower(), address
-
-
-def secondary(text: str) -> Secondary:
-    try:
-        return read_secondary(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
-
-
-def key_file(text: str) -> tuple[TsigSecret, ...]:
-    try:
-        return read_key_file(Path(text))
-    except KeyFileError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def parse_flags(argv: list[str]) -> argparse.Namespace:
@@ -67,7 +53,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     )
     parser.add_argument(
         "--secondary",
-        type=secondary,
+        type=explained(read_secondary),
         action="append",
         default=[],
         metavar="[NAME=]ADDRESS[:PORT]",
@@ -75,7 +61,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     )
     parser.add_argument(
         "--transfer-key-file",
-        type=key_file,
+        type=explained(lambda text: read_key_file(Path(text))),
         action="append",
         default=[],
         metavar="FILE",

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from cluster.api import resources
 from cluster.api.problems import kinds as problems
+from cluster.client.service_accounts import account_with_role, issue_token
 from cluster.data.applications.carrying.table import LOCAL
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -36,14 +37,7 @@ async def login(home: Home, hours: int) -> DashboardAccess:
         async with client(home) as api:
             for resource, obj in _objects():
                 await api.apply(resource, obj, field_manager="federate")
-            request = {
-                "apiVersion": "authentication.k8s.io/v1",
-                "kind": "TokenRequest",
-                "spec": {"expirationSeconds": hours * 3600},
-            }
-            response = await api.create(
-                resources.SERVICE_ACCOUNTS, request, namespace=SYSTEM_NAMESPACE, name=ACCOUNT, subresource="token"
-            )
+            status = await issue_token(api, SYSTEM_NAMESPACE, ACCOUNT, hours * 3600)
             servers = dict.fromkeys((api.server, *api.config.servers))
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
@@ -51,14 +45,12 @@ async def login(home: Home, hours: int) -> DashboardAccess:
             why=str(error),
             next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
-    status, (first, *others) = response["status"], (f"{server}/board/" for server in servers)
+    first, *others = (f"{server}/board/" for server in servers)
     return DashboardAccess(first, status["token"], status["expirationTimestamp"], tuple(others))
 
 
 def _objects() -> list[tuple[resources.Resource, Object]]:
     """Return the dashboard's ServiceAccount and RBAC objects, labelled so that they are not propagated."""
-    own = {"labels": {LOCAL: "true"}}
-    rbac = "rbac.authorization.k8s.io"
     reads = ["get", "list", "watch"]
     shown = [
         "placements",
@@ -69,39 +61,12 @@ def _objects() -> list[tuple[resources.Resource, Object]]:
         "protectedapplications",
         "dataoperations",
     ]
-    return [
-        (
-            resources.SERVICE_ACCOUNTS,
-            {
-                "apiVersion": "v1",
-                "kind": "ServiceAccount",
-                "metadata": {"name": ACCOUNT, "namespace": SYSTEM_NAMESPACE, **own},
-            },
-        ),
-        (
-            resources.named(f"clusterroles.{rbac}"),
-            {
-                "apiVersion": f"{rbac}/v1",
-                "kind": "ClusterRole",
-                "metadata": {"name": ROLE, **own},
-                "rules": [
-                    {"apiGroups": [CLUSTERS.group], "resources": [CLUSTERS.plural], "verbs": reads},
-                    {"apiGroups": [GROUP], "resources": shown, "verbs": reads},
-                    {"apiGroups": [""], "resources": ["pods", "services", "namespaces"], "verbs": reads},
-                    {"apiGroups": ["networking.k8s.io"], "resources": ["ingresses"], "verbs": ["get"]},
-                    {"apiGroups": ["gateway.networking.k8s.io"], "resources": ["httproutes"], "verbs": ["get"]},
-                    {"apiGroups": [problems.GROUP], "resources": ["*"], "verbs": reads},
-                ],
-            },
-        ),
-        (
-            resources.named(f"clusterrolebindings.{rbac}"),
-            {
-                "apiVersion": f"{rbac}/v1",
-                "kind": "ClusterRoleBinding",
-                "metadata": {"name": ROLE, **own},
-                "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": ROLE},
-                "subjects": [{"kind": "ServiceAccount", "name": ACCOUNT, "namespace": SYSTEM_NAMESPACE}],
-            },
-        ),
+    rules = [
+        {"apiGroups": [CLUSTERS.group], "resources": [CLUSTERS.plural], "verbs": reads},
+        {"apiGroups": [GROUP], "resources": shown, "verbs": reads},
+        {"apiGroups": [""], "resources": ["pods", "services", "namespaces"], "verbs": reads},
+        {"apiGroups": ["networking.k8s.io"], "resources": ["ingresses"], "verbs": ["get"]},
+        {"apiGroups": ["gateway.networking.k8s.io"], "resources": ["httproutes"], "verbs": ["get"]},
+        {"apiGroups": [problems.GROUP], "resources": ["*"], "verbs": reads},
     ]
+    return account_with_role(SYSTEM_NAMESPACE, ACCOUNT, ROLE, rules, {LOCAL: "true"})

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_if_served
 from cluster.data.backups.restore import was_set_aside_by
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
@@ -94,10 +95,7 @@ async def list_retained(fleet: Fleet, namespace: str = "") -> tuple[list[Retaine
 
 async def _unfinished(federation: ApiClient) -> list[Operation]:
     """Return the operations that may still change an application's claims."""
-    try:
-        operations = map(operation_of, (await federation.list(DATA_OPERATIONS)).get("items") or ())
-    except NotFound:
-        return []  # the federation is too old to have this kind
+    operations = map(operation_of, await list_if_served(federation, DATA_OPERATIONS))
     unfinished = (operation for operation in operations if operation.status.result is None)
     return [operation for operation in unfinished if operation.spec.type != Type.PREVIEW]
 

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from urllib.parse import quote
 
+from cluster.machinery.kubeconfig.build import kubeconfig_of
 from cluster.process.atomic_file import write_atomically
 from cluster.single_process.identity import Identity, ensure_identity
 from federation.dns.key_files import read_key_file, write_new_key
@@ -171,12 +172,6 @@ def _is_installed(module: str) -> bool:
 def _kubeconfig(description: FederationConfig, identity: Identity, user: str) -> bytes:
     name = context_name(description.name)
     authority = base64.b64encode(identity.ca.read_bytes()).decode()
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "current-context": name,
-        "clusters": [{"name": name, "cluster": {"server": url(description), "certificate-authority-data": authority}}],
-        "users": [{"name": name, "user": {"token": identity.tokens[user]}}],
-        "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
-    }
+    server = {"server": url(description), "certificate-authority-data": authority}
+    config = kubeconfig_of(name, server, {"token": identity.tokens[user]})
     return json.dumps(config, indent=2).encode() + b"\n"

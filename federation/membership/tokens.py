@@ -16,6 +16,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.client.service_accounts import ALL_RIGHTS, account_with_role, entry, issue_token
 from cluster.clock import utc_now
+from cluster.machinery.kubeconfig.build import kubeconfig_of
 from cluster.machinery.kubeconfig.client_config import servers_extension
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
@@ -176,16 +177,7 @@ def kubeconfig_with(config: ClientConfig, token: str) -> bytes:
         cluster["tls-server-name"] = config.tls_server_name
     if config.proxy_url and not is_hosts_proxy(config.proxy_url, os.environ):  # that one follows the inventory
         cluster["proxy-url"] = config.proxy_url
-    return json.dumps(
-        {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": "member",
-            "clusters": [{"name": "member", "cluster": cluster}],
-            "users": [{"name": ACCOUNT, "user": {"token": token}}],
-            "contexts": [{"name": "member", "context": {"cluster": "member", "user": ACCOUNT}}],
-        }
-    ).encode()
+    return json.dumps(kubeconfig_of("member", cluster, {"token": token}, user=ACCOUNT)).encode()
 
 
 def secret_of(name: str, kubeconfig: bytes, token: Token) -> Object:

@@ -1,7 +1,6 @@
 """Reconciles the imported objects in one member, writing only those that differ."""
 
 import contextlib
-from typing import Any
 
 import orjson
 
@@ -9,7 +8,7 @@ from cluster.api import resources
 from cluster.api.printers.formats import condition
 from cluster.api.resources import Resource
 from cluster.clock import utc_now
-from cluster.machinery.json_values import json_equal
+from cluster.machinery.json_values import contains
 from cluster.machinery.objects import Key, Object, annotations_of, key_of, labels_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.multicluster.imported import Imported
@@ -104,16 +103,6 @@ async def put(
 
 def _same_keys(first: Object, other: Object) -> bool:
     return first.keys() == other.keys()
-
-
-def contains(present: Any, wanted: Any) -> bool:
-    """Return whether `present` includes everything in `wanted`. Lists must have the same length."""
-    if isinstance(wanted, dict):
-        return isinstance(present, dict) and all(contains(present.get(key), value) for key, value in wanted.items())
-    if isinstance(wanted, list):
-        same = isinstance(present, list) and len(present) == len(wanted)
-        return same and all(contains(item, other) for item, other in zip(present, wanted, strict=True))
-    return json_equal(present, wanted)
 
 
 async def delete(member: MulticlusterMember, resource: Resource, key: Key) -> None:

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from cluster.api.ingress_secrets import authentication_secrets
+from cluster.api.pod_references import environment_references, volume_references
 from cluster.data.applications.carrying.table import IN_EVERY_NAMESPACE
 from cluster.machinery.objects import Object
 from federation.placement.workloads import BACKUP_SCHEDULE, group_kind, pod_template
@@ -32,16 +33,6 @@ _WORKLOADS = 7
 _CUSTOM = 8
 _LAST = {"APIService": 9, "ValidatingWebhookConfiguration": 9, "MutatingWebhookConfiguration": 9}
 """Applied last, because they affect later objects and the services that they call must be running."""
-_SECRET_VOLUMES = {
-    "azureFile": "secretName",
-    "cephfs": "secretRef",
-    "flexVolume": "secretRef",
-    "iscsi": "secretRef",
-    "rbd": "secretRef",
-    "scaleIO": "secretRef",
-    "storageos": "secretRef",
-    "csi": "nodePublishSecretRef",
-}
 
 
 class Reference(NamedTuple):
@@ -106,11 +97,11 @@ def _pod_references(pod_spec: Object, claim_templates: Collection[object]) -> It
         yield "Secret", entry.get("name")
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for container in pod_spec.get(field) or ():
-            yield from _environment_references(container)
+            yield from environment_references(container)
     # A StatefulSet's own claims are not dependencies, and each replaces the volume that has its template's name.
     for volume in pod_spec.get("volumes") or ():
         if volume.get("name") not in claim_templates:
-            yield from _volume_references(volume)
+            yield from volume_references(volume)
 
 
 def _listener_secrets(gateway: Object) -> Iterator[tuple[str, object]]:
@@ -120,25 +111,3 @@ def _listener_secrets(gateway: Object) -> Iterator[tuple[str, object]]:
             is_secret = not reference.get("group") and reference.get("kind", "Secret") == "Secret"
             if is_secret and reference.get("namespace", namespace) == namespace:
                 yield "Secret", reference.get("name")
-
-
-def _environment_references(container: Object) -> Iterator[tuple[str, object]]:
-    for source in container.get("envFrom") or ():
-        yield "ConfigMap", (source.get("configMapRef") or {}).get("name")
-        yield "Secret", (source.get("secretRef") or {}).get("name")
-    for variable in container.get("env") or ():
-        source = variable.get("valueFrom") or {}
-        yield "ConfigMap", (source.get("configMapKeyRef") or {}).get("name")
-        yield "Secret", (source.get("secretKeyRef") or {}).get("name")
-
-
-def _volume_references(volume: Object) -> Iterator[tuple[str, object]]:
-    yield "ConfigMap", (volume.get("configMap") or {}).get("name")
-    yield "Secret", (volume.get("secret") or {}).get("secretName")
-    yield "PersistentVolumeClaim", (volume.get("persistentVolumeClaim") or {}).get("claimName")
-    for source in (volume.get("projected") or {}).get("sources") or ():
-        yield "ConfigMap", (source.get("configMap") or {}).get("name")
-        yield "Secret", (source.get("secret") or {}).get("name")
-    for field, reference in _SECRET_VOLUMES.items():
-        secret_reference = (volume.get(field) or {}).get(reference)
-        yield "Secret", secret_reference.get("name") if isinstance(secret_reference, dict) else secret_reference

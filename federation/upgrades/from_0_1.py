@@ -1,6 +1,7 @@
 """Completes the rollouts in the Placements of Hanse 0.1.0, so that no stage starts again and no Pod restarts."""
 
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_if_served
 from cluster.machinery.objects import Object, key_of
 from federation.api.refs import ref_of_template
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS
@@ -9,11 +10,11 @@ from federation.placement.rollout.requests import requests_of
 from federation.placement.rollout.revisions import digest_of
 from federation.placement.rollout.strategies import strategy_of
 from federation.placement.workloads import STATEFUL_SET
-from federation.upgrades.reading import list_kinds, templates_of
+from federation.upgrades.reading import templates_of
 
 
 async def convert_rollouts(federation: ApiClient) -> None:
-    placements = list(filter(_may_be_old, await list_kinds(federation, (PLACEMENTS, CLUSTER_PLACEMENTS))))
+    placements = list(filter(_may_be_old, await list_if_served(federation, PLACEMENTS, CLUSTER_PLACEMENTS)))
     templates = await templates_of(federation, placements)
     for placement in placements:
         template = templates.get(ref_of_template(placement))

@@ -5,7 +5,7 @@ import json
 import msgspec
 
 from cluster.api.resources import CONFIG_MAPS
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.machinery.objects import key_of, name_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.move_request import Request
@@ -13,7 +13,6 @@ from federation.api.records.requests import STOPPED_IN
 from federation.api.resources import DATA_OPERATIONS
 from federation.membership.fleet import Fleet
 from federation.upgrades.change import Change
-from federation.upgrades.reading import list_kinds
 
 
 async def unfinished_moves(fleet: Fleet) -> list[Change]:
@@ -30,7 +29,7 @@ async def unfinished_moves(fleet: Fleet) -> list[Change]:
             )
     texts += (
         f"DataOperation {key_of(each)} continues a move of Hanse 0.2.0. Wait until it has ended."
-        for each in await list_kinds(fleet.federation, [DATA_OPERATIONS])
+        for each in await list_if_served(fleet.federation, DATA_OPERATIONS)
         if (each["spec"].get("move") or {}).get("resumes") and "result" not in (each.get("status") or {})
     )
     return [Change(text, is_obstacle=True) for text in texts]

@@ -1,16 +1,14 @@
 """Reads the objects that several checks need."""
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
 
-from cluster.api.resources import Resource
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_if_served
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref, ref_of, ref_of_template
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS
 from federation.membership.fleet import Fleet
@@ -22,7 +20,7 @@ T = TypeVar("T")
 
 async def placed_templates(federation: ApiClient) -> dict[Ref, tuple[Object, Record]]:
     """Return each template that has a Placement, with that. Raises ApiError."""
-    placements = await list_kinds(federation, (PLACEMENTS, CLUSTER_PLACEMENTS))
+    placements = await list_if_served(federation, PLACEMENTS, CLUSTER_PLACEMENTS)
     records = {ref_of_template(placement): record_of(placement) for placement in placements}
     templates = await templates_of(federation, placements)
     return {ref: (templates[ref], records[ref]) for ref in sorted(records) if ref in templates}
@@ -33,16 +31,7 @@ async def templates_of(federation: ApiClient, placements: Iterable[Object]) -> d
     if not (placed := {ref_of_template(placement)[:2] for placement in placements}):
         return {}
     kinds = (kind for kind in (await preferred_resources(federation))[0] if (kind.group, kind.kind) in placed)
-    return {ref_of(obj): obj for obj in await list_kinds(federation, kinds)}
-
-
-async def list_kinds(client: ApiClient, kinds: Iterable[Resource]) -> list[Object]:
-    """Return the objects of those kinds that are served, which depends on the release. Raises ApiError."""
-    objects = []
-    for kind in kinds:
-        with contextlib.suppress(NotFound):
-            objects += await list_all(client, kind)
-    return objects
+    return {ref_of(obj): obj for obj in await list_if_served(federation, *kinds)}
 
 
 async def from_members(fleet: Fleet, read: Callable[[ApiClient], Awaitable[T]]) -> dict[str, T]:

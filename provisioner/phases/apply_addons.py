@@ -13,7 +13,7 @@ from cluster.api.resources import Resource
 from cluster.cli_support.grafana.login import QUERY_RULES
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.client.service_accounts import bound_role
-from cluster.machinery.json_values import json_equal
+from cluster.machinery.json_values import contains
 from cluster.machinery.status_errors import NotFound
 from cluster.net.cluster_proxy import FOR_SYSTEM, FOR_TENANTS, SECRET
 from cluster.pki import returning_nodes
@@ -218,17 +218,6 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
             await client.get(resource, metadata["name"], namespace=metadata.get("namespace", ""))
             differences.append(("delete", resource, unwanted))
     return differences
-
-
-def contains(actual: Any, wanted: Any) -> bool:
-    """Return whether `actual` contains everything in `wanted`, ignoring fields that the server added."""
-    if isinstance(wanted, Mapping):
-        return isinstance(actual, Mapping) and all(
-            key in actual and contains(actual[key], wanted[key]) for key in wanted
-        )
-    if isinstance(wanted, list):
-        return isinstance(actual, list) and len(actual) == len(wanted) and all(map(contains, actual, wanted))
-    return json_equal(actual, wanted)
 
 
 def _name(wanted: Mapping[str, Any]) -> str:

@@ -254,3 +254,11 @@ def positive_quantity(path: str, value: Any) -> Errors:
 def each(path: str, entries: Iterable[Any], check: Callable[[str, Any], Errors]) -> Errors:
     """`check("path[i]", entry)` for every entry."""
     return [error for index, entry in enumerate(entries) for error in check(f"{path}[{index}]", entry)]
+
+
+def copy_field(target: Object, source: Object, key: str) -> None:
+    """Give `target` the value that `source` has, or remove the field if it has none."""
+    if key in source:
+        target[key] = source[key]
+    else:
+        target.pop(key, None)

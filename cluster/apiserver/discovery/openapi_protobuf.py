@@ -10,6 +10,7 @@ from typing import Any
 
 import orjson
 
+from cluster.api.protobuf_encoding import length_field, varint
 from cluster.apiserver.discovery.swagger import Swagger
 
 CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
@@ -20,38 +21,22 @@ Fields = Mapping[str, tuple[int, Encode]]
 _NAMED_EXTENSION = "x-"
 
 
-def _varint(number: int) -> bytes:
-    if number < 0x80:
-        return bytes((number,))
-    out = bytearray()
-    while number >= 0x80:
-        out.append(number & 0x7F | 0x80)
-        number >>= 7
-    out.append(number)
-    return bytes(out)
-
-
-def _field(number: int, data: bytes) -> bytes:
-    """Encode a length-delimited field."""
-    return _varint(number << 3 | 2) + _varint(len(data)) + data
-
-
 def _text(value: Any) -> bytes:
     return str(value).encode()
 
 
 def _encode_any(value: Any) -> bytes:
     """Encode an `Any`, which holds its value as YAML. JSON is valid YAML."""
-    return _field(2, orjson.dumps(value))
+    return length_field(2, orjson.dumps(value))
 
 
 def _encode_named_value(name: str, value: bytes) -> bytes:
-    return _field(1, name.encode()) + _field(2, value)
+    return length_field(1, name.encode()) + length_field(2, value)
 
 
 def _number(value: Any) -> bytes:
     """Encode an integer or boolean. `_message` writes these without a length."""
-    return _varint(int(value))
+    return varint(int(value))
 
 
 def _message(content: Any, fields: Fields, extensions: int = 0) -> bytes:
@@ -62,18 +47,18 @@ def _message(content: Any, fields: Fields, extensions: int = 0) -> bytes:
         if known is not None:
             number, encode = known
             if encode is _number:
-                out.append(_varint(number << 3) + _number(value))
+                out.append(varint(number << 3) + _number(value))
             elif isinstance(value, list):
-                out += [_field(number, encode(item)) for item in value]
+                out += [length_field(number, encode(item)) for item in value]
             else:
-                out.append(_field(number, encode(value)))
+                out.append(length_field(number, encode(value)))
         elif extensions and key.startswith(_NAMED_EXTENSION):
-            out.append(_field(extensions, _encode_named_value(key, _encode_any(value))))
+            out.append(length_field(extensions, _encode_named_value(key, _encode_any(value))))
     return b"".join(out)
 
 
 def _map(number: int, content: Mapping[str, Any], encode: Encode) -> bytes:
-    return b"".join(_field(number, _encode_named_value(name, encode(value))) for name, value in content.items())
+    return b"".join(length_field(number, _encode_named_value(name, encode(value))) for name, value in content.items())
 
 
 def _schema(content: Any) -> bytes:
@@ -85,11 +70,11 @@ def _properties(content: Any) -> bytes:
 
 
 def _additional(content: Any) -> bytes:
-    return _varint(2 << 3) + _number(content) if isinstance(content, bool) else _field(1, _schema(content))
+    return varint(2 << 3) + _number(content) if isinstance(content, bool) else length_field(1, _schema(content))
 
 
 def _type(content: Any) -> bytes:
-    return b"".join(_field(1, _text(item)) for item in (content if isinstance(content, list) else [content]))
+    return b"".join(length_field(1, _text(item)) for item in (content if isinstance(content, list) else [content]))
 
 
 _SCHEMA: Fields = {
@@ -98,7 +83,7 @@ _SCHEMA: Fields = {
     "maxLength": (11, _number), "minLength": (12, _number), "pattern": (13, _text), "maxItems": (14, _number),
     "minItems": (15, _number), "uniqueItems": (16, _number), "maxProperties": (17, _number),
     "minProperties": (18, _number), "required": (19, _text), "enum": (20, _encode_any),
-    "additionalProperties": (21, _additional), "items": (23, lambda content: _field(1, _schema(content))),
+    "additionalProperties": (21, _additional), "items": (23, lambda content: length_field(1, _schema(content))),
     "allOf": (24, _schema), "type": (22, _type), "properties": (25, _properties), "readOnly": (27, _number),
     "example": (30, _encode_any),
 }  # fmt: skip
@@ -107,15 +92,15 @@ _SCHEMA: Fields = {
 def _parameter(content: Any) -> bytes:
     """Encode a parameter. Body, query, path and header parameters have different field numbers."""
     if "$ref" in content:
-        return _field(2, _field(1, _text(content["$ref"])))
+        return length_field(2, length_field(1, _text(content["$ref"])))
     location = content.get("in")
     if location == "body":
-        return _field(1, _field(1, _message(content, _BODY, 6)))
+        return length_field(1, length_field(1, _message(content, _BODY, 6)))
     if location == "query":
-        encoded = _field(3, _message(content, _QUERY, 23))
+        encoded = length_field(3, _message(content, _QUERY, 23))
     else:
-        encoded = _field(4 if location == "path" else 1, _message(content, _PATH, 22))
-    return _field(1, _field(2, encoded))
+        encoded = length_field(4 if location == "path" else 1, _message(content, _PATH, 22))
+    return length_field(1, length_field(2, encoded))
 
 
 _BODY: Fields = {
@@ -136,8 +121,8 @@ _PATH: Fields = {
 
 
 def _response(content: Any) -> bytes:
-    fields: Fields = {"description": (1, _text), "schema": (2, lambda schema: _field(1, _schema(schema)))}
-    return _field(1, _message(content, fields, 5))
+    fields: Fields = {"description": (1, _text), "schema": (2, lambda schema: length_field(1, _schema(schema)))}
+    return length_field(1, _message(content, fields, 5))
 
 
 _OPERATION: Fields = {
@@ -164,14 +149,17 @@ def _path_item(content: Any) -> bytes:
 
 
 def _strings(content: Iterable[str]) -> bytes:
-    return b"".join(_field(1, _text(word)) for word in content)
+    return b"".join(length_field(1, _text(word)) for word in content)
 
 
 _DOCUMENT: Fields = {
     "swagger": (1, _text),
     "info": (2, lambda content: _message(content, _INFO, 7)),
     "security": (12, lambda content: _map(1, content, _strings)),
-    "securityDefinitions": (13, lambda content: _map(1, content, lambda key: _field(2, _message(key, _API_KEY, 5)))),
+    "securityDefinitions": (
+        13,
+        lambda content: _map(1, content, lambda key: length_field(2, _message(key, _API_KEY, 5))),
+    ),
 }
 
 
@@ -180,7 +168,7 @@ def encode(document: Swagger) -> list[bytes]:
     pieces = [_message(document.head, _DOCUMENT, 16)]
     for number, entry, section, item in ((8, 2, document.paths, _path_item), (9, 1, document.definitions, _schema)):
         entries = [_map(entry, {name: orjson.loads(section[name])}, item) for name in sorted(section)]
-        pieces += [_varint(number << 3 | 2) + _varint(sum(map(len, entries))), *entries]
+        pieces += [varint(number << 3 | 2) + varint(sum(map(len, entries))), *entries]
     return pieces
 
 

@@ -11,7 +11,7 @@ Source: kubernetes, pkg/registry/rbac/rest/storage_rbac.go and related files.
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,6 +22,7 @@ from cluster.apiserver.authorization.rbac import rules_of
 from cluster.apiserver.authorization.rbac_escalation import missing_rules
 from cluster.apiserver.requests import ObjectReader, ObjectWriter
 from cluster.clock import utc_now
+from cluster.machinery.json_values import contains
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import AlreadyExists, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -281,7 +282,7 @@ def _merge_flow_control(present: Object, wanted: Object) -> Object | None:
     mandatory = wanted["metadata"]["name"] in ("exempt", "catch-all")
     if annotations.get(FLOW_AUTOUPDATE) == "false" and not mandatory:
         return None
-    if _contains(present.get("spec") or {}, wanted["spec"]):
+    if contains(present.get("spec") or {}, wanted["spec"]):
         return None
     changed = _with_labels_and_annotations(present, wanted)
     changed["spec"] = copy_object(wanted["spec"])
@@ -307,16 +308,6 @@ def _merge_data(present: Object, wanted: Object) -> Object | None:
     changed = copy_object(present)
     changed["data"] = data
     return changed
-
-
-def _contains(present: object, wanted: object) -> bool:
-    """Return whether `present` includes all of `wanted`, ignoring additional (defaulted) fields."""
-    if isinstance(wanted, dict) and isinstance(present, dict):
-        return all(_contains(present.get(key), value) for key, value in wanted.items())
-    if isinstance(wanted, list) and isinstance(present, list):
-        pairs: Sequence[tuple[object, object]] = list(zip(present, wanted, strict=False))
-        return len(present) == len(wanted) and all(_contains(a, b) for a, b in pairs)
-    return present == wanted
 
 
 _MERGES: Mapping[str, Merge] = {

@@ -6,10 +6,10 @@ Source: kube-controller-manager, pkg/controller/resourceclaim.
 """
 
 import asyncio
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 from cluster.api import resources
-from cluster.api.device_claims import FINALIZER, extended_claim_name
+from cluster.api.device_claims import FINALIZER, claims_of, extended_claim_name
 from cluster.client.controller import Controller, Requeue
 from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
@@ -31,16 +31,6 @@ _USERS, _WAITING = "by-device-claim", "by-device-template"
 def is_done(pod: Object) -> bool:
     """Return whether the Pod no longer needs devices."""
     return is_terminal(pod) or (is_being_deleted(pod) and not pod["spec"].get("nodeName"))
-
-
-def claims_of(pod: Object) -> Iterator[tuple[Object, str | None]]:
-    """Yield each Pod claim with its ResourceClaim name: None if not yet created, "" if none is needed."""
-    claim_names = {
-        status["name"]: status.get("resourceClaimName") or ""
-        for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
-    }
-    for pod_claim in pod["spec"].get("resourceClaims") or ():
-        yield pod_claim, pod_claim.get("resourceClaimName") or claim_names.get(pod_claim["name"])
 
 
 def claim_keys(pod: Object) -> list[Key]:

@@ -1,6 +1,7 @@
 """Read the objects of an application: a namespace, or those that a selector matches and what they need."""
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
@@ -67,6 +68,15 @@ class Application:
 async def list_all(client: ApiClient, resource: Resource, namespace: str = "", selector: str = "") -> list[Object]:
     """Return the objects with their apiVersion and kind."""
     return [obj async for page in _pages(client, resource, namespace, selector, _PAGE) for obj in page]
+
+
+async def list_if_served(client: ApiClient, *kinds: Resource, namespace: str = "", selector: str = "") -> list[Object]:
+    """Return the objects of those kinds that the server has."""
+    objects = []
+    for kind in kinds:
+        with contextlib.suppress(NotFound):
+            objects += await list_all(client, kind, namespace, selector)
+    return objects
 
 
 async def _pages(

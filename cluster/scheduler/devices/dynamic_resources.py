@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass
 
 from cluster.api.cel.device_selectors import selects
-from cluster.api.device_claims import allocation_results
+from cluster.api.device_claims import allocation_results, claims_of
 from cluster.api.node_terms import node_term
 from cluster.clock import utc_now
 from cluster.machinery.memo import MIB, Memo
@@ -42,12 +42,7 @@ class Reservation:
 
 def claim_names(pod: Object) -> Iterator[str]:
     """Yield the names of the Pod's ResourceClaims, which all exist once the Pod is queued."""
-    statuses = {
-        s["name"]: s.get("resourceClaimName") for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
-    }
-    for requested in pod["spec"].get("resourceClaims") or ():
-        if name := requested.get("resourceClaimName") or statuses.get(requested["name"]):
-            yield name
+    return (name for _, name in claims_of(pod) if name)
 
 
 def allocated_devices(claim: Object) -> list[DeviceId]:

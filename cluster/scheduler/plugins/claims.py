@@ -8,6 +8,7 @@ upstream's: plugins/dynamicresources.
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from cluster.api.device_claims import claims_of
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.pod_info import PodInfo
@@ -90,17 +91,7 @@ def belongs(claim: Object, pod: Object) -> bool:
 
 def _device_claims(pod: Object) -> Iterable[tuple[str | None, bool]]:
     """Yield each ResourceClaim name (None if not yet created) and whether it was generated for this Pod."""
-    generated = {
-        status["name"]: status.get("resourceClaimName")
-        for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
-    }
-    for pod_claim in pod["spec"].get("resourceClaims") or ():
-        if pod_claim.get("resourceClaimName"):
-            yield pod_claim["resourceClaimName"], False
-        elif pod_claim["name"] not in generated:
-            yield None, True
-        elif generated[pod_claim["name"]]:  # else no claim was needed
-            yield generated[pod_claim["name"]], True
+    return ((name, not entry.get("resourceClaimName")) for entry, name in claims_of(pod) if name != "")
 
 
 def _requested_classes(claim: Object) -> Iterable[tuple[str, str]]:

@@ -6,7 +6,7 @@ from collections.abc import Collection
 import msgspec
 
 from cluster.client.rest import ApiClient
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.backups.restore import was_set_aside_by
 from cluster.data.kinds import CLAIMS, RESTORES
 from cluster.machinery.objects import Object, annotations_of, name_of
@@ -82,10 +82,7 @@ async def unmerged_restores(member: ApiClient, namespace: str) -> list[str]:
 
 
 async def _list_restores(member: ApiClient, namespace: str) -> list[Object]:
-    try:
-        return list((await member.list(RESTORES, namespace=namespace, label_selector=FAILOVER)).get("items") or ())
-    except NotFound:
-        return []  # the member does not serve the kind
+    return await list_if_served(member, RESTORES, namespace=namespace, selector=FAILOVER)
 
 
 def _volume_restore(schedule: Object, restore: Restore, *, any_origin: bool) -> Object:

@@ -12,10 +12,10 @@ from cluster.api.resources import Resource
 from cluster.apiserver.authorization.rbac import resource_matches, rules_of
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.kinds import SCHEDULES, SESSION, WORKLOADS
 from cluster.machinery.objects import Key, Object, key_of, labels_of, name_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from federation.api import resources as own
 from federation.api.kinds import GROUP
 from federation.api.refs import ref_of, ref_of_template
@@ -60,7 +60,7 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
         try:
             async with asyncio.timeout(MEMBER_SECONDS):
                 services, exports, nodes = [
-                    await _list(client, kind) for kind in (resources.SERVICES, EXPORTS, resources.NODES)
+                    await list_if_served(client, kind) for kind in (resources.SERVICES, EXPORTS, resources.NODES)
                 ]
                 slices = await list_all(client, resources.ENDPOINT_SLICES, selector=IMPORTED)
             members[name] = _Member(fleet.clusters[name], services, exports, nodes, slices)
@@ -68,8 +68,11 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
             warnings.append(f"cluster {name} was not checked: {str(error) or 'it does not respond'}")
 
     await asyncio.gather(*(read(name, member.client) for name, member in fleet.members.items()))
-    namespaces = {name_of(obj): obj for obj in await _list(federation, resources.NAMESPACES)}
-    servers, record_sets = await _list(federation, _INGRESSES, GATEWAYS), await _list(federation, own.DNS_RECORD_SETS)
+    namespaces = {name_of(obj): obj for obj in await list_if_served(federation, resources.NAMESPACES)}
+    servers, record_sets = (
+        await list_if_served(federation, _INGRESSES, GATEWAYS),
+        await list_if_served(federation, own.DNS_RECORD_SETS),
+    )
     for name, member in sorted(members.items()):
         has_gateway = "serviceGateway" in member.cluster["spec"]
         warnings += exports_over_limits(name, member.services, member.exports, has_gateway=has_gateway)
@@ -79,26 +82,15 @@ async def guard_warnings(fleet: Fleet, zone: str) -> list[str]:
         *probes_over_limits(record_sets),
         *certificates_over_limits(servers),
         *await _of_overrides(fleet),
-        *_of_wildcards(servers, await _list(federation, issuers_in(GROUP)), zone),
-        *await _of_secrets(fleet, [*servers, *await _list(federation, SCHEDULES)]),
+        *_of_wildcards(servers, await list_if_served(federation, issuers_in(GROUP)), zone),
+        *await _of_secrets(fleet, [*servers, *await list_if_served(federation, SCHEDULES)]),
         *(
             f"the Pods of {ref_of(workload)} will be rejected, because the label {SESSION} is reserved"
-            for workload in await _list(federation, *WORKLOADS)
+            for workload in await list_if_served(federation, *WORKLOADS)
             if SESSION in labels_of(pod_template(workload) or {})
         ),
-        *_of_roles(await _list(federation, *_ROLES)),
+        *_of_roles(await list_if_served(federation, *_ROLES)),
     ]
-
-
-async def _list(client: ApiClient, *kinds: Resource) -> list[Object]:
-    """List the objects of those kinds that are served. The server still runs the release before the upgrade."""
-    objects = []
-    for kind in kinds:
-        try:
-            objects += await list_all(client, kind)
-        except NotFound:
-            continue
-    return objects
 
 
 def _of_roles(roles: Iterable[Object]) -> Iterator[str]:
@@ -167,23 +159,25 @@ def _of_wildcards(servers: Sequence[Object], issuers: Iterable[Object], zone: st
 async def _of_overrides(fleet: Fleet) -> list[str]:
     federation = fleet.federation
     policies = list(
-        map(override_policy_of, await _list(federation, own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES))
+        map(override_policy_of, await list_if_served(federation, own.OVERRIDE_POLICIES, own.CLUSTER_OVERRIDE_POLICIES))
     )
     if not policies:
         return []
-    placed = {ref_of_template(obj)[:2] for obj in await _list(federation, own.PLACEMENTS, own.CLUSTER_PLACEMENTS)}
+    placed = {
+        ref_of_template(obj)[:2] for obj in await list_if_served(federation, own.PLACEMENTS, own.CLUSTER_PLACEMENTS)
+    }
     kinds = [kind for kind in (await preferred_resources(federation))[0] if (kind.group, kind.kind) in placed]
     return overrides_over_limits(
-        await _list(federation, *kinds), list(map(member_of, fleet.clusters.values())), policies
+        await list_if_served(federation, *kinds), list(map(member_of, fleet.clusters.values())), policies
     )
 
 
 async def _of_secrets(fleet: Fleet, candidates: Sequence[Object]) -> list[str]:
-    stored = await _list(fleet.federation, own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
+    stored = await list_if_served(fleet.federation, own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
     policies, members = list(map(propagation_policy_of, stored)), list(map(member_of, fleet.clusters.values()))
-    records = {ref_of_template(obj): record_of(obj) for obj in await _list(fleet.federation, own.PLACEMENTS)}
+    records = {ref_of_template(obj): record_of(obj) for obj in await list_if_served(fleet.federation, own.PLACEMENTS)}
     warnings = []
-    for secret in await _list(fleet.federation, resources.SECRETS):
+    for secret in await list_if_served(fleet.federation, resources.SECRETS):
         if (record := records.get(ref_of(secret))) is None:
             continue
         users = [

@@ -9,7 +9,7 @@ from cluster.api.storage.classes import INSTANT_CLASS, STORAGE_CLASSES, default_
 from cluster.client.rest import ApiClient
 from cluster.data.applications.contents import contents_of
 from cluster.data.applications.conversion import REPLACED_CLASS
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from federation.api.records.placed_data import data_in
@@ -21,7 +21,7 @@ from federation.placement.policies import override_policy_of, overrides_for
 from federation.placement.rendering.overrides import override
 from federation.placement.volumes.patterns import as_pattern
 from federation.upgrades.change import Change
-from federation.upgrades.reading import from_members, list_kinds
+from federation.upgrades.reading import from_members
 from federation.upgrades.store_version import read_version
 
 _SINCE_0_5 = "federation.hanse.io/protection-basis"
@@ -72,7 +72,7 @@ async def _is_from_protect_of_0_4(federation: ApiClient, namespace: str) -> bool
 
 async def _manifests(fleet: Fleet, namespace: str, cluster: str) -> dict[str, Object]:
     """Return the manifest of each pattern of claims, with the overrides for this cluster."""
-    stored = await list_kinds(fleet.federation, (OVERRIDE_POLICIES, CLUSTER_OVERRIDE_POLICIES))
+    stored = await list_if_served(fleet.federation, OVERRIDE_POLICIES, CLUSTER_OVERRIDE_POLICIES)
     policies = [override_policy_of(each) for each in stored if key_of(each).namespace in ("", namespace)]
     manifests = {}
     for kind in (_STATEFUL_SETS, CLAIMS):

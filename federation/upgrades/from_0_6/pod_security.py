@@ -7,7 +7,7 @@ from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, PRIVILEGED, REFU
 from cluster.api.resources import NAMESPACES, PODS
 from cluster.client.rest import ApiClient
 from cluster.data.applications.changes.privileges import violates_baseline
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.applications.workloads import pod_of
 from cluster.data.kinds import SCHEDULES, WORKLOADS
 from cluster.machinery.objects import Object, key_of, name_of
@@ -16,7 +16,6 @@ from federation.api.kinds import GROUP
 from federation.membership.fleet import Fleet
 from federation.placement.not_propagated import is_propagated
 from federation.upgrades.change import Change
-from federation.upgrades.reading import list_kinds
 
 
 async def privileged_namespaces(members: Fleet) -> list[Change]:
@@ -44,7 +43,7 @@ async def privileged_namespaces(members: Fleet) -> list[Change]:
 
 async def _protected_pods(federation: ApiClient) -> list[Object]:
     """Return the Pods of the applications with data, because those of an operator have no template."""
-    namespaces = sorted({key_of(each).namespace for each in await list_kinds(federation, [SCHEDULES])})
+    namespaces = sorted({key_of(each).namespace for each in await list_if_served(federation, SCHEDULES)})
     return [pod for namespace in namespaces for pod in await list_all(federation, PODS, namespace)]
 
 

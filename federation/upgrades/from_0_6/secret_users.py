@@ -7,6 +7,7 @@ from cluster.api import resources
 from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
+from cluster.data.applications.selection import list_if_served
 from cluster.data.kinds import WORKLOADS
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ServiceUnavailable
@@ -29,7 +30,7 @@ from federation.placement.secret_uses import (
     needed_in,
 )
 from federation.upgrades.change import Change
-from federation.upgrades.reading import from_members, list_kinds, placed_templates
+from federation.upgrades.reading import from_members, placed_templates
 
 _USERS = {(kind.group, kind.kind) for kind in (*WORKLOADS, resources.PODS)} | {
     ("", "PersistentVolume"),
@@ -94,11 +95,11 @@ async def _own_uses(member: ApiClient, secrets: Iterable[Ref]) -> set[Ref]:
     """Return the Secrets that objects which the federation has not created name or may read. Raises ApiError."""
     served, missing = await preferred_resources(member)
     custom = {
-        (each["spec"]["group"], each["spec"]["names"]["kind"]) for each in await list_kinds(member, [_DEFINITIONS])
+        (each["spec"]["group"], each["spec"]["names"]["kind"]) for each in await list_if_served(member, _DEFINITIONS)
     }
     if {version.rpartition("/")[0] for version in missing} & {group for group, _ in custom}:
         raise ServiceUnavailable("some custom resources cannot be listed")
-    objects = await list_kinds(member, (kind for kind in served if (kind.group, kind.kind) in _USERS | custom))
+    objects = await list_if_served(member, *(kind for kind in served if (kind.group, kind.kind) in _USERS | custom))
     by_ref = {ref_of(obj): obj for obj in objects}
     # What a controller has created is described by its owner.
     own = [obj for obj in objects if not is_managed(obj) and not _has_builtin_owner(obj)]

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from cluster.api.resources import NAMESPACES, Resource
 from cluster.client.rest import ApiClient
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Key, Object, key_of, name_of
 from cluster.machinery.status_errors import Invalid, NotFound
@@ -34,7 +34,6 @@ from federation.applications.description.spec import (
 from federation.membership.fleet import Fleet
 from federation.placement.tenancy.author_rights import rights_of
 from federation.upgrades.change import Change
-from federation.upgrades.reading import list_kinds
 from federation.upgrades.store_version import read_version
 
 log = logging.getLogger(__name__)
@@ -77,7 +76,7 @@ async def _is_written(federation: ApiClient, name: str, protections: Mapping[str
 
 async def plan_specs(federation: ApiClient) -> list[NewSpec]:
     """Return the specs that have to change, or that change their objects. Raises ApiError."""
-    applications = [each for each in await list_kinds(federation, [PROTECTED_APPLICATIONS]) if each.get("spec")]
+    applications = [each for each in await list_if_served(federation, PROTECTED_APPLICATIONS) if each.get("spec")]
     policies, schedules = [await _own_objects(federation, kind) for kind in (PROPAGATION_POLICIES, SCHEDULES)]
     names = {
         name_of(each) for each in await list_all(federation, NAMESPACES) if "deletionTimestamp" not in each["metadata"]
@@ -91,7 +90,7 @@ async def plan_specs(federation: ApiClient) -> list[NewSpec]:
 
 
 async def _own_objects(federation: ApiClient, kind: Resource) -> dict[str, Object]:
-    listed = filter(objects.is_own, await list_kinds(federation, [kind]))
+    listed = filter(objects.is_own, await list_if_served(federation, kind))
     return {name_of(each): each for each in listed if key_of(each) == Key(name_of(each), name_of(each))}
 
 

@@ -5,10 +5,10 @@ import contextlib
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
-from cluster.api.resources import NODES, Resource
+from cluster.api.resources import NODES
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_if_served
 from cluster.data.backups.lost_claims import LABEL, claims_of, is_unfinished, plan_restores, unmark_command
 from cluster.data.errors import Reason
 from cluster.data.kinds import RESTORES, SCHEDULES
@@ -106,15 +106,8 @@ async def _wait_until_not_ready(run: Run, client: ApiClient, dead: Collection[st
         )
 
 
-async def list_if_served(client: ApiClient, resource: Resource, selector: str = "") -> list[Object]:
-    try:
-        return await list_all(client, resource, selector=selector)
-    except NotFound:  # an older release
-        return []
-
-
 async def unfinished_restores(client: ApiClient) -> list[Object]:
-    return list(filter(is_unfinished, await list_if_served(client, RESTORES, LABEL)))
+    return list(filter(is_unfinished, await list_if_served(client, RESTORES, selector=LABEL)))
 
 
 async def _restore(

@@ -9,14 +9,13 @@ from cluster.api.storage.local_volumes import host_of_volume
 from cluster.api.storage.replicas import is_replicated
 from cluster.client.rest import ApiClient
 from cluster.data.applications.changes.claims import VOLUMES
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.backups.drill_schedule import describe_recovery
 from cluster.data.kinds import CLAIMS, DRILLS
 from cluster.data.replicas.survival import NOT_CHECKED, local_claims, verdicts
 from cluster.machinery.objects import Object, key_of
 from cluster.machinery.timestamps import format_time
 from cluster.wording import pluralize, printable
-from provisioner.actions.lost_data.restore import list_if_served
 from provisioner.actions.status.model import ClusterStatus, ReplicatedClaim
 
 _SHOWN = 10

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable, Sequence
 
 from cluster.client.rest import ApiClient
+from cluster.data.applications.selection import list_if_served
 from cluster.data.backups.lost_claims import CLAIM_LOST, claims_of, loss_problems, unmark_command
 from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Object, key_of, labels_of, name_of
@@ -11,7 +12,7 @@ from cluster.pki import vouching
 from cluster.problems import Problem, Ref, Severity, most_urgent_first
 from provisioner.actions.lost_data.find import find_losses
 from provisioner.actions.lost_data.locations import Location
-from provisioner.actions.lost_data.restore import list_if_served, unfinished_restores
+from provisioner.actions.lost_data.restore import unfinished_restores
 from provisioner.run import Run
 
 

@@ -5,13 +5,12 @@ import asyncio
 from cluster.acme.requests import certificates_over_limits
 from cluster.api import resources
 from cluster.api.gateway_api.kinds import GATEWAYS
-from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.backups.schedules import backups_over_limits
 from cluster.data.kinds import RESTORES, SCHEDULES, SESSION
-from cluster.machinery.objects import Object, key_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.objects import key_of
+from cluster.machinery.status_errors import ApiError
 from cluster.wording import printable
 from provisioner.actions.admin_client import admin_client
 from provisioner.actions.certs.schedule import is_scheduled
@@ -60,7 +59,7 @@ async def upgrade_warnings(run: Run, bundle: Bundle) -> list[str]:
 
 async def object_warnings(client: ApiClient, version: str) -> list[str]:
     """Name the objects that the new release treats differently than this version. Raises ApiError."""
-    ingresses = await _list(client, resources.named("ingresses.networking.k8s.io"))
+    ingresses = await list_if_served(client, resources.named("ingresses.networking.k8s.io"))
     labelled = await list_all(client, resources.PODS, selector=SESSION)
     warnings = [
         *(
@@ -68,16 +67,9 @@ async def object_warnings(client: ApiClient, version: str) -> list[str]:
             for pod in labelled
             if any(owner["kind"] in _WORKLOADS for owner in pod["metadata"].get("ownerReferences") or ())
         ),
-        *backups_over_limits(await _list(client, SCHEDULES), await _list(client, RESTORES)),
-        *certificates_over_limits([*ingresses, *await _list(client, GATEWAYS)]),
+        *backups_over_limits(await list_if_served(client, SCHEDULES), await list_if_served(client, RESTORES)),
+        *certificates_over_limits([*ingresses, *await list_if_served(client, GATEWAYS)]),
     ]
     for conversion in conversions_from(version):
         warnings += await conversion.object_warnings(client)
     return list(map(printable, warnings))
-
-
-async def _list(client: ApiClient, resource: Resource) -> list[Object]:
-    try:
-        return await list_all(client, resource)
-    except NotFound:  # the cluster does not have the kind
-        return []

@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
+from cluster.machinery.json_values import contains
 from cluster.machinery.objects import Key
 from federation.multicluster.imported import Carried, imported, overlap_conditions
 from federation.multicluster.kinds import definitions
 from federation.multicluster.merge import Export, merge
 from federation.multicluster.pod_networks import PodNetwork, PodNetworks, ranges_of
-from federation.multicluster.writing import contains
 
 UNKNOWN = PodNetworks({})
 KEY = Key("shop", "web")

@@ -6,12 +6,13 @@ import itertools
 import pytest
 
 from cluster.client.pod_exec import exit_code_of
+from cluster.machinery.json_values import contains
 from inventory.load import load_cluster
 from inventory.sources.nspawn import local_cluster
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.units import kill_unit, restart_units, start_units, stop_units
-from provisioner.phases.apply_addons import addons, contains
+from provisioner.phases.apply_addons import addons
 from provisioner.phases.join_nodes import not_ready
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport

@@ -14,7 +14,7 @@ from cluster.api.validation.pods.pod_annotations import (
 )
 from cluster.api.validation.pods.pod_spec import validate_pod_spec
 from cluster.api.validation.pods.scheduling import validate_tolerations
-from cluster.api.validation.rules import Errors, listed, mapping, text, within
+from cluster.api.validation.rules import Errors, copy_field, listed, mapping, text, within
 from cluster.machinery import field_errors
 from cluster.machinery.objects import Object, copy_object
 
@@ -142,9 +142,9 @@ def _check_rest(new: Object, old: Object) -> Errors:
         for after, before in zip(listed(masked, key), listed(old, key), strict=True):
             after["image"] = before.get("image")
     for key in ("activeDeadlineSeconds", "tolerations", "schedulingGates"):
-        _copy_field(masked, old, key)
+        copy_field(masked, old, key)
     if (old.get("terminationGracePeriodSeconds") or 0) < 0 and new.get("terminationGracePeriodSeconds") == 1:
-        _copy_field(masked, old, "terminationGracePeriodSeconds")
+        copy_field(masked, old, "terminationGracePeriodSeconds")
     errors = _narrowed(masked, old) if listed(old, "schedulingGates") else []
     if masked != old:
         errors.append(field_errors.forbidden("spec", f"{_MUTABLE}\n{difference('core.PodSpec', old, masked)}"))
@@ -158,13 +158,13 @@ def _narrowed(masked: Object, old: Object) -> Errors:
     if any(after.get(key) != value for key, value in before.items()):
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         errors.append(field_errors.invalid("spec.nodeSelector", masked.get("nodeSelector"), detail))
-    _copy_field(masked, old, "nodeSelector")
+    copy_field(masked, old, "nodeSelector")
     previous, now = (mapping(spec, "affinity").get("nodeAffinity") for spec in (old, masked))
     if previous == now:
         return errors
     errors += _check_terms(mapping(now or {}, _REQUIRED), mapping(previous or {}, _REQUIRED))
     affinity = {**mapping(masked, "affinity")}
-    _copy_field(affinity, mapping(old, "affinity"), "nodeAffinity")
+    copy_field(affinity, mapping(old, "affinity"), "nodeAffinity")
     if affinity or "affinity" in old:
         masked["affinity"] = affinity
     else:
@@ -194,13 +194,6 @@ def _only_adds(new: Object, old: Object) -> bool:
     if not any(before for _, before in lists):
         return not any(after for after, _ in lists)  # an empty term matches nothing and must stay empty
     return all(after[: len(before)] == before for after, before in lists)
-
-
-def _copy_field(target: Object, source: Object, key: str) -> None:
-    if key in source:
-        target[key] = source[key]
-    else:
-        target.pop(key, None)
 
 
 def validate_ephemeral_update(new: Object, old: Object) -> Errors:

@@ -5,6 +5,7 @@ from cluster.api.validation.metadata import validate_annotations, validate_label
 from cluster.api.validation.resource_amounts import check_amount, is_native
 from cluster.api.validation.rules import (
     Errors,
+    copy_field,
     immutable,
     listed,
     mapping,
@@ -112,12 +113,12 @@ def validate_claim_update(new: Object, old: Object) -> Errors:
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
     after, before = copy_object(new_spec), copy_object(old_spec)
     if not old_spec.get("volumeName"):
-        _copy_field(before, after, "volumeName")
+        copy_field(before, after, "volumeName")
     errors += _check_class(new, old, after)
     if mapping(new, "status").get("phase") == "Bound":
         if requests := mapping(mapping(after, "resources"), "requests"):
-            _copy_field(requests, mapping(mapping(before, "resources"), "requests"), "storage")
-        _copy_field(after, before, "volumeAttributesClassName")
+            copy_field(requests, mapping(mapping(before, "resources"), "requests"), "storage")
+        copy_field(after, before, "volumeAttributesClassName")
     if after != before:
         changes = difference("core.PersistentVolumeClaimSpec", before, after)
         errors.append(field_errors.forbidden("spec", f"{_FIXED}\n{changes}"))
@@ -154,13 +155,6 @@ def _check_class(new: Object, old: Object, after: Object) -> Errors:
     if (now_noted or "") == (noted or ""):
         return []
     return [field_errors.invalid(f"metadata.annotations[{CLASS_ANNOTATION}]", now_noted or "", "field is immutable")]
-
-
-def _copy_field(target: Object, source: Object, key: str) -> None:
-    if key in source:
-        target[key] = source[key]
-    else:
-        target.pop(key, None)
 
 
 def validate_claim_status(new: Object, old: Object) -> Errors:

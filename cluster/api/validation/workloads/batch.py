@@ -12,6 +12,7 @@ from cluster.api.validation import selectors
 from cluster.api.validation.pods.pod_spec import validate_template
 from cluster.api.validation.rules import (
     Errors,
+    copy_field,
     domain_prefixed_path,
     immutable,
     listed,
@@ -183,26 +184,19 @@ def _with_directives(template: Object, wanted: Object) -> Object:
     updated = copy_object(template)
     spec, wanted_spec = updated.setdefault("spec", {}), mapping(wanted, "spec")
     for key in ("nodeSelector", "tolerations", "schedulingGates"):
-        _copy_field(spec, wanted_spec, key)
-    _copy_field(updated.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
-    _copy_field(updated["metadata"], mapping(wanted, "metadata"), "annotations")
+        copy_field(spec, wanted_spec, key)
+    copy_field(updated.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
+    copy_field(updated["metadata"], mapping(wanted, "metadata"), "annotations")
     affinity = dict(mapping(spec, "affinity"))
-    _copy_field(affinity, mapping(wanted_spec, "affinity"), "nodeAffinity")
-    _copy_field(spec, {"affinity": affinity} if affinity or "affinity" in wanted_spec else {}, "affinity")
+    copy_field(affinity, mapping(wanted_spec, "affinity"), "nodeAffinity")
+    copy_field(spec, {"affinity": affinity} if affinity or "affinity" in wanted_spec else {}, "affinity")
     for key in ("containers", "initContainers"):
         after, before = listed(wanted_spec, key), listed(spec, key)
         if len(after) == len(before):
             for container, requested in zip(before, after, strict=True):
                 if container.get("name") == requested.get("name"):
-                    _copy_field(container, requested, "resources")
+                    copy_field(container, requested, "resources")
     return updated
-
-
-def _copy_field(target: Object, source: Object, key: str) -> None:
-    if key in source:
-        target[key] = source[key]
-    else:
-        target.pop(key, None)
 
 
 def validate_job_update(new: Object, old: Object) -> Errors:

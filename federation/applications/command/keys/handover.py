@@ -9,13 +9,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from urllib.parse import parse_qs, urlsplit
 
-from cluster.api.resources import CONFIG_MAPS, LEASES, NODE_LEASE_NAMESPACE, PODS, SECRETS, Resource
+from cluster.api.resources import CONFIG_MAPS, LEASES, NODE_LEASE_NAMESPACE, PODS, SECRETS
 from cluster.client.rest import ApiClient, get_or_none
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.selection import list_all, list_if_served
 from cluster.data.kinds import DRILLS, RESTORES, SESSION
 from cluster.data.leases import fences
-from cluster.machinery.objects import Object, name_of
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.objects import name_of
+from cluster.machinery.status_errors import ApiError
 from cluster.waiting import Wait
 from federation.api.refs import Ref
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS
@@ -107,19 +107,13 @@ class Handover:
         leases = await list_all(member, LEASES, self._namespace, SESSION)
         runs = {("a backup, restore or check", lease["metadata"]["uid"]) for lease in leases}
         for kind in (RESTORES, DRILLS):
-            for run in await self._list(member, kind):
+            for run in await list_if_served(member, kind, namespace=self._namespace):
                 if (status := run.get("status") or {}).get("phase") == "Running":
                     runs.add((f"{kind.kind} {name_of(run)}", run["metadata"]["uid"] + status.get("startTime", "")))
-        for operation in await self._list(self._federation, DATA_OPERATIONS):
+        for operation in await list_if_served(self._federation, DATA_OPERATIONS, namespace=self._namespace):
             if operation["spec"]["type"] == "Preview" and not (operation.get("status") or {}).get("result"):
                 runs.add((f"DataOperation {name_of(operation)}", operation["metadata"]["uid"]))
         return runs
-
-    async def _list(self, client: ApiClient, kind: Resource) -> list[Object]:
-        try:
-            return await list_all(client, kind, self._namespace)
-        except NotFound:  # a member without backups does not serve the kind
-            return []
 
 
 def _signer_of(url: str) -> str:
