@@ -58,10 +58,9 @@ SAFEGUARDS = {
         History(PARTITION, PROBED),
     ),
     "an outage is a problem": (
-        {"federation.problems.data._of_outage": lambda *_: (), "federation.problems.find.of_members": lambda _: ()}
-        | {"federation.problems.data._of_state": lambda *_: ()},
+        {"federation.problems.reporter.find_problems": lambda *_: []},
         "no problem says so",
-        History(["lose_volume", "wait 150", "repair"], PROBED),
+        History(["dead_node db 130", "wait 130", "repair"], with_fields(PROBED, nodes=3)),
     ),
     "a problem ends": (
         {"cluster.notifications.tracking.shown_in": lambda *_: [Problem("Stuck", "", since="2026-01-01T00:00:00Z")]},

@@ -102,7 +102,7 @@ class Sites:
     async def waits(self):
         placements = (await self.client.list(PLACEMENTS))["items"]
         found = find_problems(Observed((), placements, (), ()), utc_now())
-        return [problem for problem in found if problem.reason.startswith("Data")]
+        return [problem for problem in found if problem.reason in ("DataUnreachable", "DataCannotMove", "DataDivided")]
 
     async def recover(self, name):
         await self.federation.set_status(name, phase="Ready", conditions=None)
