@@ -122,7 +122,7 @@ async def test_open_pages_take_their_states_from_the_list(page: Page, plane: Con
         await has_state(page, name, *before)
         await report(api, DEAD_NODE, STOPPED, NO_BACKUP)
         await has_state(page, name, *after)
-        assert await page.run("document.querySelector('.state[data-tone=good]')") is None, address
+        await page.until("!document.querySelector('.state[data-tone=good]')")
     await look_at(page, "pods/shop/db-0")
     await has_row(page, "It has no ready Pod.", "Caused by Node node-1")
 
