@@ -302,8 +302,11 @@ def move_volume(
         elif cancel:
             work.print_result(f"Canceled the move of {subjects}.", canceled=keys)
         else:
-            advice = " Set the new StorageClass in their manifests too." if storage_class else ""
-            work.print_result(f"Moved {subjects}.{advice}", moved=keys)
+            advice = (
+                " If a claim's own manifest names the old class, change it there."
+                " Leave a manifest that names no class, and a StatefulSet's claim template, as they are."
+            )
+            work.print_result(f"Moved {subjects}.{advice if storage_class else ''}", moved=keys)
 
 
 def _parse_claims(claims: Sequence[str]) -> tuple[str, list[str]]:

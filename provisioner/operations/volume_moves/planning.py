@@ -3,7 +3,9 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from cluster.api.quota import is_terminal
+from cluster.api.quota import constrained, is_terminal, usage_of
+from cluster.api.quota_scopes import scopes_match
+from cluster.api.resources import named
 from cluster.api.storage.claims import capacity_bytes, class_of_claim, is_bound_to, requested_bytes, volume_mode
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.cloud_volumes import as_csi
@@ -21,7 +23,9 @@ from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS, RESTORING, SESSION, WORKLOADS
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, is_ready, key_of, labels_of, name_of
+from cluster.machinery.quantity import Quantity
 from cluster.node_autoscaler.local_data import CLOUD_DISK_ZONES
+from cluster.shell_quoting import shell_command
 from inventory.topology import CONTROL_PLANE_TAINT
 from provisioner.operations.volume_moves.record import MovedClaim, VolumeMove
 from provisioner.operations.volume_moves.temporary import new_spec
@@ -53,6 +57,7 @@ class Namespace:
     workloads: Sequence[Object]
     site: Site
     storage: Storage
+    quotas: Sequence[Object] = ()
 
     @property
     def pods(self) -> list[Object]:
@@ -81,7 +86,8 @@ async def read_namespace(client: ApiClient, name: str) -> Namespace:
     """Raises ApiError."""
     claims = {name_of(claim): claim for claim in await list_all(client, CLAIMS, name)}
     workloads = [obj for kind in WORKLOADS for obj in await list_all(client, kind, name) if not is_generated(obj)]
-    return Namespace(name, claims, workloads, await read_site(client), await read_storage(client))
+    quotas = await list_all(client, named("resourcequotas"), name)
+    return Namespace(name, claims, workloads, await read_site(client), await read_storage(client), quotas)
 
 
 def plan_moves(namespace: Namespace, request: Request) -> list[VolumeMove]:
@@ -102,7 +108,10 @@ def plan_moves(namespace: Namespace, request: Request) -> list[VolumeMove]:
     users = [pod for pod in users if moving & _claims_of(pod)]
     users += [_pod(f"for {name}", {"containers": []}, [name]) for name in moving.difference(*map(_claims_of, users))]
     targets = _choose_nodes(namespace, request, classes, users) if moving else {}
-    return [_move(namespace, request, names, classes, targets) for names in _sets(moving, users)]
+    moves = [_move(namespace, request, names, classes, targets) for names in _sets(moving, users)]
+    for move in moves:
+        _require_quota(namespace, move)
+    return moves
 
 
 def why_cannot_start(namespace: Namespace, move: VolumeMove) -> str:
@@ -189,6 +198,23 @@ def _require_movable(namespace: Namespace, name: str, storage_class: str) -> Non
         ):
             why = f"Pod {name_of(pod)} uses {title}, and has no controller that would start it again"
             raise BackupError(why, "Stop the Pod yourself.")
+
+
+def _require_quota(namespace: Namespace, move: VolumeMove) -> None:
+    """The old and the new claims exist together until the move has ended."""
+    specs = [new_spec(namespace.claims[each.name], each.storage_class, each.bytes) for each in move.claims]
+    for quota in namespace.quotas:
+        hard, used = quota["spec"].get("hard") or {}, (quota.get("status") or {}).get("used") or {}
+        needed: dict[str, Quantity] = {}
+        for claim in ({"spec": spec} for spec in specs if scopes_match(quota, CLAIMS.qualified, {"spec": spec})):
+            for name, amount in constrained(hard, usage_of(CLAIMS.qualified, claim)).items():
+                needed[name] = needed.get(name, Quantity.parse(used.get(name, 0))) + amount
+        for name, amount in needed.items():
+            if amount > Quantity.parse(hard[name]):
+                limit = f"ResourceQuota {name_of(quota)} would need {name}={amount}, but allows {hard[name]}"
+                command = shell_command("kubectl", "edit", "resourcequota", "-n", *key_of(quota))
+                why = f"during its move, {move.subject} counts twice, so {limit}"
+                raise BackupError(why, f"Raise the quota for the move with `{command}`.")
 
 
 def _choose_nodes(

@@ -253,6 +253,20 @@ async def test_the_pods_of_a_shared_claim_stop_together_or_not_at_all(app):
     assert annotations_of(app.claim("uploads"))[REPLACED_CLASS] == "first"
 
 
+async def test_the_plan_refuses_a_move_for_which_a_quota_has_no_room(app):
+    await app.install(UPLOADS, 1)
+    size, quotas = app.claim("uploads")["spec"]["resources"]["requests"]["storage"], named("resourcequotas")
+    quota = {"metadata": {"name": "disk", "namespace": app.namespace}, "spec": {"hard": {"requests.storage": size}}}
+    await app.client.create(quotas, quota)
+    used = {"status": {"used": {"requests.storage": size}}}
+    await app.client.patch(quotas, "disk", used, namespace=app.namespace, subresource="status")
+    with pytest.raises(BackupError, match="counts twice, so ResourceQuota disk would need"):
+        await app.plan("uploads", storage_class="instant")
+
+    await app.client.patch(quotas, "disk", {"spec": {"hard": {"requests.storage": "1Pi"}}}, namespace=app.namespace)
+    assert await app.plan("uploads", storage_class="instant")
+
+
 async def test_a_failed_copy_starts_the_pods_again_on_their_old_files(app):
     await app.install(UPLOADS, 1)
     [move] = await app.plan("uploads", node=(node := await app.free_node()))
