@@ -18,6 +18,7 @@ from provisioner.phases.join_nodes import CONTROL_PLANE_LABEL
 from provisioner.snapshots.keys import PUBLIC_FILE
 from provisioner.snapshots.s3 import S3Folder
 from provisioner.state import ClusterHome
+from provisioner.upgrades.from_0_6 import LABELLED
 from tests.machines.short_lived import renewed
 from tests.operators.admission import POD_RESTRICTIONS
 from tests.operators.commands import COMMANDS, OFFSITE_URL, take_snapshot
@@ -74,6 +75,19 @@ def test_an_interrupted_upgrade_adopts_the_defaults_and_its_rollback_restores_th
         assert [entry["finding"] for entry in new.run(["status", new.cluster]).events[-1]["advice"]] == [
             "earlier-defaults"
         ]
+
+
+def test_provision_cluster_repeats_a_conversion_that_a_restore_could_not_write(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 2, [], size=(1, 0))
+        COMMANDS["upgrade_earlier_defaults"].prepare(team)
+        team.succeed("upgrade", team.cluster, f"--to={releases.OTHER}")
+        path = "/api/v1/namespaces/kube-system"
+        site._store().put(path, {"metadata": {"name": "kube-system"}})  # as in a snapshot from before the upgrade
+
+        team.succeed("cluster", team.cluster)
+
+        assert site._store().objects[path]["metadata"]["annotations"] == {LABELLED: "true"}
 
 
 def test_a_failed_health_check_restores_the_earlier_defaults(tmp_path):
