@@ -9,6 +9,7 @@ import signal
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 from cluster import settings as house
@@ -129,12 +130,14 @@ def build_settings(options: argparse.Namespace) -> KubeletSettings:
 
 async def serve(settings: KubeletSettings) -> None:
     """Run until SIGTERM or SIGINT; containers are left running, unless the machine goes down."""
+    from cluster.api.storage.local_volumes import Role
     from cluster.client.rest import ApiClient
     from cluster.kubelet.kubelet import Kubelet
     from cluster.kubelet.node.certificates import finish_renewals
-    from cluster.kubelet.node.fencing import announce_shutdown, hand_over_volumes
+    from cluster.kubelet.node.fencing import SENDING_SECONDS, announce_shutdown, hand_over_volumes
     from cluster.kubelet.runtime.cri import CriRuntime
     from cluster.kubelet.server.app import serving
+    from cluster.kubelet.volumes.survey import has_role
     from cluster.process.stopping import enforce_shutdown
     from cluster.process.systemd import machine_is_stopping, notify, notify_ready, notify_stopping
 
@@ -163,13 +166,14 @@ async def serve(settings: KubeletSettings) -> None:
             if running.done():
                 running.result()
             elif await machine_is_stopping():
-                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 55) * 1_000_000}")
+                notify(f"EXTEND_TIMEOUT_USEC={(kubelet.shutdown.seconds + 45 + SENDING_SECONDS) * 1e6:.0f}")
                 if client is not None:
                     await announce_shutdown(client, settings.node_name, kubelet.machine.boot_id)
                 if kubelet.shutdown.seconds:
                     await kubelet.end_pods()
                 if kubelet.shutdown.seconds and client is not None:
-                    await hand_over_volumes(client, settings.node_name)
+                    is_closed = partial(has_role, kubelet.local_volumes.btrfs.store, Role.CLOSED)
+                    await hand_over_volumes(client, settings.node_name, is_closed)
         finally:
             running.cancel()
             stopping.cancel()

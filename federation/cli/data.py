@@ -10,11 +10,11 @@ from rich.filesize import decimal
 
 from cluster.clock import utc_now
 from cluster.data.backups.times import parse_time
+from cluster.data.safeguards import Safeguard
 from cluster.durations import parse_duration
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 from cluster.wording import format_columns
-from federation.api.records.operation import Safeguard
 from federation.api.records.state import DataState, Point
 from federation.applications.decisions.points import all_points
 from federation.applications.status.points import list_notes, point_fields

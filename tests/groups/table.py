@@ -333,6 +333,7 @@ POOL = {
     "software": Group(20, ("soak/software",)),
     "instant-copies": _soak(5, "instant_copies", "instant_databases", "copy_passes", "replica_roles"),
     "replicated-volumes": _soak(18, "replicated_volumes", on_hosts=True),
+    "replicated-losses": _soak(12, "replica_losses", on_hosts=True),
     "replicated-window": _soak(25, "replicated_window", on_hosts=True),
     "replicated-member": _soak(12, "replicated_member", on_hosts=True),
     "replicated-histories": _soak(10, "replica_faults"),

@@ -43,11 +43,13 @@ class Disk:
     def __init__(self, is_used: Callable[[str], bool]) -> None:
         self.store, self._is_used = self, is_used
         self.directories: dict[str, Directory] = {}
-        self.is_full = self.is_old = False
+        self.is_full = self.is_old = self.is_read_only = False
 
     def answer(self, method: str, parts: Sequence[str], params: Mapping[str, str]) -> object:
         """Answer a request below /hanse. Raises ApiError."""
         try:
+            if self.is_read_only and method != "GET":
+                raise VolumeError("Read-only file system")
             return self._answer(method, list(parts), params) or {}
         except Missing as error:
             raise NotFound(str(error)) from error
@@ -112,6 +114,9 @@ class Disk:
                 self.add_copy(volume, name, Copy(time, content))
                 self.directory(volume).unchanged.add(name)
         return {"time": time}
+
+    def is_closed(self, volume: str) -> bool:
+        return self.directories.get(volume, Directory()).role is Role.CLOSED
 
     def has_copies(self, volume: str) -> bool:
         return volume in self.directories and bool(self.directories[volume].copies)

@@ -11,7 +11,7 @@ from cluster.api.storage.replicas import GIVE_UP_NODE, Reason, survival_of
 from cluster.clock import monotonic, unix_time
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.kinds import CLAIMS
-from cluster.kubelet.node.fencing import HANDOVER_SECONDS
+from cluster.kubelet.node.fencing import hand_over_volumes
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.waiting import Wait
@@ -19,7 +19,7 @@ from tests.federations.simulated.data_sites import workload_of
 from tests.federations.simulated.data_workloads import OWNERS
 from tests.replicas.disks import Directory
 from tests.replicas.ledger import Ledger
-from tests.replicas.network import API
+from tests.replicas.network import API, Client
 from tests.replicas.simulation import ELECTION_SECONDS, Simulation
 from tests.replicas.worlds import APPLICATION, NAMESPACE, Shape, application
 
@@ -110,13 +110,11 @@ class Events:
         annotations = annotations_of(stored) | {replicas.SHUTDOWN: host.boot_id}
         self._plane.change(NODES, stored, "metadata", annotations=annotations)
         self._plane.report_shutdown(node)
-        host.is_shutting_down, wait = True, Wait(HANDOVER_SECONDS, 0.5)
+        host.is_shutting_down = True
         for pod in self._pods(node):
             host.forget(pod)
             self._plane.delete(PODS, pod, force=True)
-        while any(each.node == node and each.replica for each in self._ledger.records.values()):
-            if not await wait.pause():
-                break
+        await hand_over_volumes(Client(self._network, node), node, host.disk.is_closed)
         return await self._fault("power", [node], seconds)
 
     @event(3)
@@ -134,6 +132,14 @@ class Events:
     async def fill_disk(self, node: str, seconds: float) -> None:
         """It takes no copies from other nodes."""
         await self._fault("full", [node], seconds)
+
+    @event(3)
+    async def fail_disk(self, node: str, seconds: float) -> None:
+        """It turns read-only, as after an error."""
+        if seconds > PROMOTION_SECONDS and self._simulation.world.shape != Shape.QUORUM:
+            self._ledger.promise(self._promised(node, [Reason.REPLICATED]), node, monotonic() + PROMOTION_SECONDS)
+        self._ledger.excuse(node, seconds + 15)
+        await self._fault("disk", [node], seconds)
 
     @event(0)
     async def run_old_kubelet(self, node: str, seconds: float) -> None:
@@ -182,6 +188,13 @@ class Events:
     @event(6)
     async def isolate(self, node: str, seconds: float) -> None:
         await asyncio.gather(self.cut_from_api(node, seconds), self.cut_from_nodes(node, seconds))
+
+    @event(3)
+    async def cut_outgoing(self, node: str, seconds: float) -> None:
+        """Its kubelet still answers, but its leases lapse."""
+        if seconds > PROMOTION_SECONDS and self._simulation.world.shape != Shape.QUORUM:
+            self._ledger.promise(self._promised(node, [Reason.REPLICATED]), node, monotonic() + PROMOTION_SECONDS)
+        await self._hold(self._network.cuts, [(node, place) for place in (API, *self._hosts)], seconds)
 
     @event(3)
     async def delay_kubelet(self, node: str, seconds: float) -> None:
@@ -242,6 +255,18 @@ class Events:
         await asyncio.sleep(seconds)
         if await self._node(node):
             self._plane.cordon(node, on=False)
+
+    @event(2)
+    async def drain_and_cut_power(self, node: str, seconds: float) -> None:
+        """The power is cut as soon as `kubectl drain` would return."""
+        uids = {pod["metadata"]["uid"] for pod in self._pods(node)}
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.drain(node, seconds))
+            wait = Wait(seconds, 0.05)
+            while uids & {pod["metadata"]["uid"] for pod in self._pods(node)} and await wait.pause():
+                pass
+            self._ledger.excuse(node, seconds + 15)
+            await self._fault("power", [node], seconds)
 
     @event(2)
     async def delete_node(self, node: str, seconds: float) -> None:

@@ -16,7 +16,7 @@ QUICK = {
     ),
     "a term ends while its node cannot read the API": (
         World(4, 3),
-        [(1, "cut_to_api", "source", 30), (2, "drain", "replica", 30)],
+        [(1, "cut_to_api", "source", 30), (2, "reboot", "replica", 30)],
         {"promotions": 0},
     ),
     "a deleted Node is given up while its machine runs": (
@@ -26,6 +26,27 @@ QUICK = {
     ),
 }
 SLOW = {
+    "a node is switched off as soon as its drain has ended": (
+        World(4, 3),
+        [(1, "delay_kubelet", "replica", 60), (2, "drain_and_cut_power", "source", 60)],
+        {"switches": 1, "promotions": 0, "missing writes": 0},
+    ),
+    "a shutdown waits for a slow switch": (
+        World(4, 3),
+        [(1, "reboot", "source", 60), (0.4, "delay_kubelet", "replica", 60)],
+        {"switches": 1, "promotions": 0},
+    ),
+    "a node that answers loses its lease": (
+        World(4, 3),
+        [(25, "cut_outgoing", "source", 60)],
+        {"promises": 1, "promotions": 1, "missing writes": 0},
+    ),
+    "a disk turns read-only": (World(4, 3), [(25, "fail_disk", "source", 60)], {"promises": 1, "promotions": 1}),
+    "the new node dies while the drained one is still cordoned": (
+        World(4, 3),
+        [(1, "drain", "source", 120), (15, "cut_power", "source", 80)],
+        {"switches": 2, "promotions": 1},
+    ),
     "an upgrade reaches the replica's node last": (
         World(4, 3),
         [(1, "run_old_kubelet", "replica", 30)],

@@ -151,7 +151,8 @@ class Ledger:
                 if self.writers.setdefault(volume, host.name) != host.name:
                     raise Violation(TWO_WRITERS, (host.name, self.writers[volume]))
                 directory = host.disk.directories.get(volume)
-                if directory is not None and (self._simulation.world.shape != Shape.IDLE or process.seconds < 2):
+                is_idle = self._simulation.world.shape == Shape.IDLE and process.seconds >= 2
+                if directory is not None and not (is_idle or host.disk.is_read_only):
                     self._writes[volume].append(write := Write(next(self._numbers), unix_time(), host.name))
                     directory.write(write.number)
 

@@ -8,14 +8,19 @@ from unittest import mock
 
 import msgspec
 
+from cluster.api.quota import is_terminal
+from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import Role
 from cluster.client.rest import ApiClient
-from cluster.data.leases import node_leases
+from cluster.clock import monotonic
+from cluster.data.leases import node_leases, promise_times
 from cluster.data.leases.lease import Lease
 from cluster.data.leases.lease_guard import LeaseGuard
 from cluster.data.leases.node import NodeFences
 from cluster.data.leases.node_leases import Saved
-from cluster.machinery.objects import Object
+from cluster.kubelet.pods import last_writes
+from cluster.machinery.objects import Object, is_being_deleted, key_of
+from cluster.machinery.status_errors import ApiError
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.data_machines import Machine, Process
 from tests.federations.simulated.data_restic import Storage
@@ -30,8 +35,12 @@ def files_in_memory() -> Iterator[None]:
     def read(path: Path) -> Saved | None:
         return msgspec.json.decode(files[path], type=Saved) if path in files else None
 
-    with mock.patch.multiple(
-        node_leases, _read=read, write_atomically=lambda path, data, **_: files.update({path: data})
+    def write(path: Path, data: bytes, **_: object) -> None:
+        files[path] = data
+
+    with (
+        mock.patch.multiple(node_leases, _read=read, write_atomically=write),
+        mock.patch.multiple(promise_times, _read=lambda path: msgspec.json.decode(files.get(path, "{}")), _save=write),
     ):
         yield
 
@@ -48,6 +57,10 @@ class Host(Machine):
         self._client, self.programs = client, dict[str, asyncio.Task]()
         self.disk = Disk(lambda volume: any(volume in volumes_of(each) for each in self.processes.values()))
         self.is_shutting_down = False
+        self.waiting_reason = ""
+        """With one, such as ErrImageNeverPull, no container starts."""
+        self._endings: dict[str, asyncio.Task] = {}
+        self._tasks: asyncio.TaskGroup
 
     @property
     def boot_id(self) -> str:
@@ -65,6 +78,10 @@ class Host(Machine):
         return saved.leases if saved else []
 
     def follow_switches(self, tasks: asyncio.TaskGroup) -> None:
+        self._tasks = tasks
+        while self._endings and not (self.has_power and self.has_kubelet):
+            self._endings.popitem()[1].cancel()
+            self._reported = {}
         own, guards = (self._storage.folder / f"{self.name}-{name}.json" for name in ("fences", "lease-guard"))
         starts = {
             "kubelet": lambda: self._run_kubelet(self._client, own, guards),
@@ -76,7 +93,29 @@ class Host(Machine):
             elif not (self.has_power and is_wanted) and name in self.programs:
                 self.programs.pop(name).cancel()
 
+    def _report(self, uid: str, pod: Object) -> None:
+        if self.waiting_reason and not (uid in self.processes or is_being_deleted(pod)):
+            statuses = [{"name": "db", "state": {"waiting": {"reason": self.waiting_reason}}}]
+            self.change(PODS, pod, "status", containerStatuses=statuses)
+        elif not is_being_deleted(pod):
+            super()._report(uid, pod)
+        elif uid not in self._endings:
+            if not is_terminal(pod):
+                self.change(PODS, pod, "status", phase="Succeeded")
+            self._endings[uid] = self._tasks.create_task(self._confirm_deletion(pod))
+
+    async def _confirm_deletion(self, pod: Object) -> None:
+        ended, (namespace, name) = monotonic(), key_of(pod)
+        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": (uid := pod["metadata"]["uid"])}}
+        while uid in self._pods:
+            with contextlib.suppress(ApiError):
+                if not await last_writes.must_stay(self._client, pod, monotonic() - ended):
+                    await self._client.delete(PODS, name, namespace=namespace, options=options)
+            await asyncio.sleep(last_writes.POLL_SECONDS)
+
     def _refusal(self, pod: Object) -> str:
+        if self.waiting_reason:
+            return self.waiting_reason
         if self.is_shutting_down:
             return "the node is shutting down"
         for folder in self._folders[pod["metadata"]["uid"]].values():

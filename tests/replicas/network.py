@@ -117,6 +117,8 @@ class Network:
             _, volume, _, name, _ = parts
             if host.disk.is_full:
                 raise BackupError(f"node {host.name}: the disk is full", reason=Reason.LIMIT_EXCEEDED)
+            if host.disk.is_read_only:
+                raise VolumeError("Read-only file system")
             old = host.disk.copy(volume, base).files if base else ()
             host.disk.add_copy(volume, name, Copy(time, tuple(sorted({*old, *added} - {*removed}))))
             self.full_transfers += [(host.name, volume)] * (not base)

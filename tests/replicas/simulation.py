@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from cluster.api.resources import CONFIG_MAPS, LEASES, NODES, Resource
-from cluster.api.storage import replicas
+from cluster.api.storage import replicas, volume_problems
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.clock import monotonic
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
@@ -16,7 +16,7 @@ from cluster.controller_manager.replicas.controller import ReplicaController
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import CLAIMS
-from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, is_being_deleted, key_of, name_of
 from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
@@ -58,6 +58,13 @@ class ControlPlane(Nodes):
     def report_shutdown(self, name: str) -> None:
         self._set_ready(name, "False", "KubeletNotReady", "node is shutting down")
         self.taint(name, NOT_READY, "NoSchedule", "NoExecute")
+
+    def report_disk(self, host: Host) -> None:
+        node = self._member.get(NODES, host.name)
+        failure = volume_problems.VolumeProblem(volume_problems.Reason.DISK_FAILING, "its Btrfs image is read-only")
+        report = volume_problems.annotation_for([failure] * host.disk.is_read_only, node["status"])
+        annotations = annotations_of(node) | {volume_problems.ANNOTATION: report}
+        self.change(NODES, node, "metadata", annotations={name: text for name, text in annotations.items() if text})
 
     def report_boot(self, host: Host) -> None:
         status = {"nodeInfo": {"bootID": host.boot_id}, "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}}
@@ -122,7 +129,7 @@ class Simulation:
                 host.is_shutting_down = False
             host.has_power, host.disk.is_full = not self.faults["power", name], bool(self.faults["full", name])
             host.has_kubelet, host.has_guard = not self.faults["kubelet", name], not self.faults["guard", name]
-            host.disk.is_old = bool(self.faults["old", name])
+            host.disk.is_old, host.disk.is_read_only = bool(self.faults["old", name]), bool(self.faults["disk", name])
             host.follow_switches(self.tasks)
         has_quorum = 2 * sum(self.hosts[name].has_power for name in self.masters) > len(self.masters)
         self.has_api = has_quorum and not self.faults["outage", API]
@@ -142,6 +149,8 @@ class Simulation:
         self._storage.silent_nodes = self.hosts.keys() - reporting
         for name in reporting:
             self._register(self.hosts[name])
+            if ("disk", name) in self.faults:
+                self.plane.report_disk(self.hosts[name])
         if self.has_api:
             self._reconcile()
         elif monotonic() > self._api_seen + _RENEWAL_SECONDS:

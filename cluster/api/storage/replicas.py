@@ -5,6 +5,7 @@ A replicated volume has one PersistentVolume, and a directory of that name on tw
 nodes has the current files. See cluster/decisions/0094-replicated-volumes.md.
 """
 
+import contextlib
 import datetime as dt
 from enum import StrEnum
 from typing import NamedTuple
@@ -24,13 +25,21 @@ PARAMETER = "replicated"
 REPLICATED = f"{LOCAL_PROVISIONER}/replicated"
 """Label, set to "true", of a PersistentVolume that has a replica, and whose node affinity can therefore change."""
 GIVE_UP_NODE = f"{LOCAL_PROVISIONER}/give-up-node"
-"""Annotation of a claim, with the name of its node: a person's request to continue from the replica."""
+"""Annotation of a claim, with the name of its node. It waives every safeguard but fencing."""
+WAIVE = f"{LOCAL_PROVISIONER}/waive"
+"""Annotation of a claim, as NODE:SAFEGUARD,...: a person's request to continue without that node and these."""
+DISCARD_WRITES = f"{LOCAL_PROVISIONER}/discard-writes"
+"""Annotation of a claim: the name of a retained claim that cannot be created, and whose files a person gives up."""
+MOVED_AT = f"{LOCAL_PROVISIONER}/moved-at"
+"""Annotation of a PersistentVolume: when it came to its node. It is removed once a Pod has been ready there."""
 LACKED_BY_REPLICA = " that the replica lacked"
 """Ends the reason for which the files of a former node are retained. A federation recognizes such a claim by it."""
 MISSING_WRITES = f"{LOCAL_PROVISIONER}/missing-writes"
 """Annotation of a claim: sentences about what its promotions may have lost."""
 RENEWAL = f"{LOCAL_PROVISIONER}/lease-renewal"
 """Annotation of a Node: a random text, which it changes to renew a lease without the replica's node."""
+RENEWED_AT = f"{LOCAL_PROVISIONER}/lease-renewed-at"
+"""Annotation of a Node: when it last wrote RENEWAL, on its own clock. It only tells how much a promotion loses."""
 SHUTDOWN = "hanse.io/shutdown"
 """Annotation of a Node: the boot ID with which its kubelet has announced a shutdown."""
 CONDITION = "SurvivesNodeLoss"
@@ -125,6 +134,11 @@ class _Terms(msgspec.Struct):
     terms: tuple[Term, ...] = ()
 
 
+class _Places(msgspec.Struct):
+    node: str = ""
+    others: tuple[str, ...] = ()
+
+
 def decode_record(volume: str, text: str) -> Record:
     """Raises ValueError."""
     location = f"the record of {volume} in ConfigMap {NAMESPACE}/{NAME}"
@@ -151,6 +165,16 @@ def terms_in(config_map: Object | None) -> list[Term]:
         raise ValueError(f"ConfigMap {NAMESPACE}/{NAME} is invalid: {error}") from error
 
 
+def copied_from(config_map: Object | None, node: str) -> set[str]:
+    """Return the node's volumes that have a directory on another one. Like `terms_in`, it reads any format."""
+    volumes = set()
+    for name, text in ((config_map or {}).get("data") or {}).items():
+        with contextlib.suppress(msgspec.DecodeError):  # the controller reports a damaged record, and ignores it too
+            if (places := msgspec.json.decode(text, type=_Places)).node == node and places.others:
+                volumes.add(name)
+    return volumes
+
+
 def wants_replica(storage_class: Object) -> bool:
     return (storage_class.get("parameters") or {}).get(PARAMETER) == "true"
 
@@ -163,6 +187,13 @@ def is_shutting_down(node: Object) -> bool:
     """Return whether the node has announced a shutdown, and has not started again since."""
     boot_id = ((node.get("status") or {}).get("nodeInfo") or {}).get("bootID")
     return bool(boot_id) and annotations_of(node).get(SHUTDOWN) == boot_id
+
+
+def is_evicted(pod: Object, node: Object | None) -> bool:
+    """Return whether a Pod that is being deleted has to leave its node, and is not only being restarted."""
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    is_target = any((each.get("type"), each.get("status")) == ("DisruptionTarget", "True") for each in conditions)
+    return is_target or bool(((node or {}).get("spec") or {}).get("unschedulable"))
 
 
 class Survival(NamedTuple):

@@ -52,8 +52,8 @@ _REMEDIES: dict[str, str] = {
     Reason.IMAGE_FILLING_UP: "Enlarge the disk, move a claim to another node, or delete VolumeSnapshots that you do "
     "not need.",
     Reason.DISK_FILLING_UP: "Enlarge the disk, or move a claim to another node with `provision nodes move-volume`.",
-    Reason.VOLUME_UNKNOWN: "Look at its files. To use them, create a PersistentVolume of type local with their path. "
-    "Hanse never deletes them by itself.",
+    Reason.VOLUME_UNKNOWN: "Look at its files. To use them, unless they are a replica, create a PersistentVolume "
+    "of type local with their path. Hanse never deletes them by itself.",
 }
 
 

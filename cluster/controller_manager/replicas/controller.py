@@ -13,7 +13,7 @@ from cluster.api.quota import is_terminal
 from cluster.api.storage.claims import capacity_bytes, is_bound_to
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.api.storage.local_volumes import host_of_volume, is_local
-from cluster.api.storage.replicas import MISSING_WRITES, Record, is_replicated, survival_of
+from cluster.api.storage.replicas import DISCARD_WRITES, MISSING_WRITES, Record, is_evicted, is_replicated, survival_of
 from cluster.client.controller import Controller, Requeue
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
@@ -27,10 +27,10 @@ from cluster.data.copies.passes import Passes
 from cluster.data.errors import BackupError
 from cluster.data.kinds import SESSION, STANDBY, is_drill_namespace
 from cluster.data.leases.timers import SHORT_MARK
-from cluster.data.replicas import directories, promotion, takeover
+from cluster.data.replicas import directories, takeover
 from cluster.data.replicas.condition import COPY, FOLLOW, IMAGES, TIDY
 from cluster.data.replicas.copying import Copying
-from cluster.data.replicas.decision import Action, Decision, decide
+from cluster.data.replicas.decision import Action, Decision, decide, describe_move
 from cluster.data.replicas.facts import Facts, Progress
 from cluster.data.replicas.groups import Group, Member, groups_of
 from cluster.data.replicas.jobs import Job, JobKey, Jobs
@@ -47,7 +47,11 @@ log = logging.getLogger(__name__)
 _ROUND_SECONDS, _JOIN_SECONDS, _WRITE_SECONDS = 1.0, 0.02, 10.0
 _ALL = Key("", "all")
 _REPLICATED, _BY_CLAIM = "replicated", "replicas-by-claim"
-_REPORT = "report"
+_REPORT, _SURVEY = "report", "survey"
+_MOST_DELETIONS = 3
+"""The scheduler may place a successor or two before it sees the volume's new node. A later one is tied to its node."""
+_RETRY_SECONDS = 60.0
+"""How soon a node that has refused a replica is tried again if no other one can take it."""
 
 
 class ReplicaController:
@@ -81,8 +85,19 @@ class ReplicaController:
 
     def _take_records(self, stored: Object) -> None:
         if _version(stored) >= _version(self._stored) and stored != self._stored:
-            self._stored, self._records = stored, readable_records(stored)
+            before, self._stored, self._records = self._records, stored, readable_records(stored)
+            for name in before.keys() & self._records.keys():
+                if event := describe_move(before[name], self._records[name]):
+                    self._note_move(name, event)
             self._wake()
+
+    def _note_move(self, volume: str, event: tuple[str, str, str]) -> None:
+        """A job could not record the Event, because the change that it writes also cancels it."""
+        if claim := self._claim_of(self._volumes.get(Key("", volume))):
+            self._events.record(claim, *event)
+        if progress := self._progress.get(volume):
+            progress.errors.clear()
+            progress.deletions.clear()
 
     def _volume_changed(self, volume: Object) -> None:
         if is_replicated(volume):
@@ -109,6 +124,8 @@ class ReplicaController:
         undecided = set[str]()
         for group in groups:
             decision = decide(group, facts := self._facts(group, load))
+            if decision.action is Action.COPY and not decision.target:
+                self._retry_refusals_soon(group)
             if decision.records != group.records:
                 changes.append(decision.records)
                 undecided.update(group.names)
@@ -147,8 +164,13 @@ class ReplicaController:
         if STANDBY in labels_of(claim):  # a canceled failover has given the volume back, and it holds only copies again
             return Member(name, record, None, None)
         pods = self._pods.by_index(_BY_CLAIM, str(Key(claim["metadata"]["namespace"], name_of(claim))))
-        pods = sorted((pod for pod in pods if not is_terminal(pod) and SESSION not in labels_of(pod)), key=name_of)
-        return Member(name, record, volume, claim, pods)
+        users = sorted((pod for pod in pods if not is_terminal(pod) and SESSION not in labels_of(pod)), key=name_of)
+        return Member(name, record, volume, claim, users, list(filter(self._is_held_by_kubelet, pods)))
+
+    def _is_held_by_kubelet(self, pod: Object) -> bool:
+        if not (is_terminal(pod) and pod["metadata"].get("deletionGracePeriodSeconds")):
+            return False
+        return is_evicted(pod, self._nodes.get(Key("", pod["spec"].get("nodeName") or "")))
 
     def _new_records(self) -> Iterator[tuple[str, Record]]:
         for volume in self._volumes.by_index(_REPLICATED, "true"):
@@ -169,8 +191,15 @@ class ReplicaController:
             progress.refusals = {node: entry for node, entry in progress.refusals.items() if now < entry[0]}
             if member.claim is not None and (note := annotations_of(member.claim).get(MISSING_WRITES)):
                 progress.stated.update(term.name for term in member.record.terms if is_stated(term, note))
+            uids = (pod["metadata"]["uid"] for pod in member.evicted)
+            progress.evicted = {uid: progress.evicted.get(uid) or utc_now() for uid in uids}
             self._progress[member.name] = progress
         self._passes.keep_only({group.key for group in groups})
+
+    def _retry_refusals_soon(self, group: Group) -> None:
+        latest = monotonic() + _RETRY_SECONDS
+        for progress in (self._progress[name] for name in group.names):
+            progress.refusals = {node: (min(until, latest), why) for node, (until, why) in progress.refusals.items()}
 
     def _facts(self, group: Group, load: Mapping[str, int]) -> Facts:
         own = [self._progress[name] for name in group.names]
@@ -187,6 +216,9 @@ class ReplicaController:
             errors={kind: text for each in own for kind, text in each.errors.items()},
             refusals={node: why for each in own for node, (_, why) in each.refusals.items()},
             stated={term for each in own for term in each.stated},
+            holdings=own[0].holdings,
+            evicted={uid: time for each in own for uid, time in each.evicted.items()},
+            pinned={node for each in own for node, count in each.deletions.items() if count >= _MOST_DELETIONS},
             new_term=f"replica-{SHORT_MARK}{secrets.token_hex(6)}",
         )
 
@@ -200,13 +232,17 @@ class ReplicaController:
             progress={name: self._progress[name] for name in group.names},
             ready_nodes=lambda: [name_of(node) for node in self._nodes.list() if is_ready(node) and has_kubelet(node)],
         )
-        jobs = {COPY: _main_job(work, facts, decision), **dict.fromkeys((TIDY, FOLLOW, IMAGES, _REPORT))}
+        jobs = {COPY: _main_job(work, facts, decision), **dict.fromkeys((TIDY, FOLLOW, IMAGES, _REPORT, _SURVEY))}
         if decision.to_settle:
             nodes = decision.to_settle, decision.to_clear
-            jobs[TIDY] = Job((group.node, nodes), work, partial(directories.tidy, work, *nodes), retry_seconds=5.0)
-        corrections = objects.corrections_for(group, facts, rejects_request=decision.rejects_request)
-        if corrections.are_needed:
-            jobs[FOLLOW] = Job(corrections.host, work, partial(objects.correct, work, corrections))
+            basis = group.node, nodes, _discarded(group)
+            jobs[TIDY] = Job(basis, work, partial(directories.tidy, work, *nodes), retry_seconds=5.0)
+        for progress in work.progress.values():
+            progress.holdings = {node: each for node, each in progress.holdings.items() if node in decision.to_survey}
+        if decision.to_survey:
+            jobs[_SURVEY] = Job(decision.to_survey, work, partial(directories.survey, work, decision.to_survey))
+        if any(corrections := objects.corrections_for(group, facts, decision)):
+            jobs[FOLLOW] = Job(group.node, work, partial(objects.correct, work, corrections))
         replica = self._nodes.get(Key("", group.replica)) if facts.node(group.replica).is_usable else None
         if replica is not None and (images := objects.images_to_pull(group, replica)):
             jobs[IMAGES] = Job((group.replica, images), work, partial(objects.pull, work, images), retry_seconds=60.0)
@@ -227,16 +263,21 @@ def _main_job(work: Work, facts: Facts, decision: Decision) -> Job | None:
     sizes = tuple(capacity_bytes(member.volume) for member in group.members if member.volume)
     match decision.action:
         case Action.COPY:
-            return Job((decision.action, nodes, sizes, group.key), work, lambda: Copying(work, target).run())
+            basis = decision.action, nodes, sizes, group.key, _discarded(group)
+            return Job(basis, work, lambda: Copying(work, target).run())
         case Action.SWITCH:
             return Job((decision.action, nodes), work, lambda: Copying(work, target).switch())
-        case Action.PROMOTE:
-            is_off = promotion.is_known_off(group, facts) and not promotion.is_fenced(group)
-            return Job(
-                (decision.action, nodes, is_off), work, partial(takeover.promote, work, facts.new_term, is_off=is_off)
-            )
-        case Action.WAIT:
+        case Action.PROMOTE if decision.proof is not None:
+            host = facts.node(group.node)
+            promote = partial(takeover.promote, is_answering=host.has_answered and not host.disk_failure)
+            run = partial(promote, work, target, facts.new_term, decision.proof)
+            return Job((decision.action, nodes, decision.proof), work, run)
+        case _:
             return None
+
+
+def _discarded(group: Group) -> tuple[str | None, ...]:
+    return tuple(annotations_of(claim).get(DISCARD_WRITES) for claim in group.claims.values())
 
 
 def _conditions(group: Group, decision: Decision, time: dt.datetime | None, now: dt.datetime) -> dict[str, Object]:

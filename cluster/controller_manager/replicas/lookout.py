@@ -7,10 +7,11 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 
 from cluster.api.resources import NODES
-from cluster.api.storage.replicas import RENEWAL, is_shutting_down
+from cluster.api.storage.replicas import RENEWAL, RENEWED_AT, is_shutting_down
+from cluster.api.storage.volume_problems import Reason, problems_of
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.clock import monotonic
+from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
 from cluster.data.copies.instant.copies import Unavailable
 from cluster.data.copies.instant.node_copies import NodeCopies
@@ -19,6 +20,7 @@ from cluster.data.leases.fences import enforced_by, is_guarded
 from cluster.data.replicas.facts import LEASE_WAIT, SILENT_SECONDS, NodeFacts
 from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.maintenance.cordons import CORDONED_FOR, LEAVING
 from cluster.net.node_addresses import node_ips
@@ -40,6 +42,7 @@ class _Contact:
     since: float
     """The last answer, or else the first request."""
     has_answered: bool = False
+    answering_since: float = 0.0
     silences: dict[str, float] = field(default_factory=dict)
 
 
@@ -54,6 +57,8 @@ class Lookout:
         self._boots: dict[str, tuple[str, float]] = {}
         """The boot ID of each node, and when that was seen to change."""
         self._unusable: dict[str, float] = {}
+        self._failed: dict[str, float] = {}
+        """When each node was first seen to be unusable, and to have a failed disk."""
         self._known: dict[str, NodeFacts] = {}
         """Those of this round."""
         self._masters: dict[str, bool] = {}
@@ -82,6 +87,7 @@ class Lookout:
         self._marks = {name: mark for name, mark in self._marks.items() if name in involved}
         self._boots = {name: boot for name, boot in self._boots.items() if name in involved}
         self._unusable = {name: self._unusable.get(name, now) for name in involved if not self.node(name).is_usable}
+        self._failed = {name: self._failed.get(name, now) for name in involved if self.node(name).disk_failure}
         self._known = {}
 
     def _has_answered(self, name: str, now: float) -> bool:
@@ -96,7 +102,8 @@ class Lookout:
             now, node = monotonic(), self._nodes.get(Key("", name))
             unusable = now - self._unusable.get(name, now)
             if node is None:  # it may have had a mark
-                facts = NodeFacts(name=name, exists=False, has_answered=False, unanswered=unusable, mark_age=unusable)
+                facts = NodeFacts(name=name, exists=False, has_answered=False, unanswered=unusable)
+                facts = replace(facts, mark_age=unusable, renewal_age=unusable)
             else:
                 facts = self._facts_of(node, now)
             self._known[name] = replace(facts, unusable=unusable)
@@ -113,6 +120,8 @@ class Lookout:
             self._boots[name] = boot_id, now
         is_master = CONTROL_PLANE_LABEL in labels_of(node)
         others_up = sum(is_up for other, is_up in self._masters.items() if other != name)
+        mark_age = now - max(self._note_mark(node)[1], self._boots[name][1])
+        failures = (problem.message for problem in problems_of(node) if problem.reason == Reason.DISK_FAILING)
         return NodeFacts(
             name=name,
             host=hostname_of(node),
@@ -129,7 +138,11 @@ class Lookout:
             is_needed_for_quorum=is_master and 2 * others_up <= len(self._masters),
             has_answered=has_answered,
             unanswered=unanswered,
-            mark_age=now - max(self._note_mark(node)[1], self._boots[name][1]),
+            answered=now - contact.answering_since if contact and has_answered else 0.0,
+            disk_failure=next(failures, ""),
+            failed=now - self._failed.get(name, now),
+            mark_age=mark_age,
+            renewal_age=_renewal_age(node, mark_age),
             silences=contact.silences if contact and unanswered < SILENT_SECONDS else {},
             enforced=enforced_by(node) if is_guarded(node) else {},
         )
@@ -148,6 +161,8 @@ class Lookout:
                 await self._remove_old_mark(name)
                 async with asyncio.timeout(_ANSWER_SECONDS):
                     contact.silences = await _silences(kubelet)
+                if not self._has_answered(name, monotonic()):
+                    contact.answering_since = monotonic()
                 contact.since, contact.has_answered = monotonic(), True
             except (BackupError, ApiError, TimeoutError) as error:
                 log.debug("node %s does not respond: %s", name, error)
@@ -168,6 +183,13 @@ class Lookout:
                     await self._client.patch(NODES, name, {"metadata": metadata})
             except (ApiError, TimeoutError) as error:
                 log.debug("cannot remove the mark of node %s yet: %s", name, error)
+
+
+def _renewal_age(node: Object, mark_age: float) -> float:
+    try:
+        return (utc_now() - parse_time(annotations_of(node)[RENEWED_AT])).total_seconds()
+    except (KeyError, ValueError):
+        return mark_age
 
 
 async def _silences(kubelet: NodeCopies) -> dict[str, float]:

@@ -1,20 +1,20 @@
 """Make the PersistentVolumes, Pods and claims of a group follow its records. Requests raise BackupError or ApiError."""
 
 import asyncio
-import contextlib
 import datetime as dt
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cluster.api.resources import PODS
-from cluster.api.storage.local_volumes import affinity_for, host_of_volume
 from cluster.api.storage.replicas import (
     CONDITION,
+    DISCARD_WRITES,
     GIVE_UP_NODE,
     MISSING_WRITES,
     REPLICATED,
+    WAIVE,
     Outcome,
     Reason,
     Record,
@@ -25,11 +25,16 @@ from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.copies.pods.images import missing_images, pull_images, pulls_for
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS
+from cluster.data.replicas.arrival import volume_change
 from cluster.data.replicas.condition import IMAGES
+from cluster.data.replicas.decision import Decision
+from cluster.data.replicas.evictions import are_writes_copied, must_stay
 from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group
 from cluster.data.replicas.loss_notes import final_outcomes, next_note
+from cluster.data.replicas.promotion import waiver_of
 from cluster.data.replicas.work import Work
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.objects import Key, Object, annotations_of, controller_of, is_being_deleted, key_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
@@ -43,30 +48,49 @@ _PULLED_SECONDS = 600.0
 """A Node lists only its largest images, and lists a new one late."""
 
 
+class Deletion(NamedTuple):
+    pod: Object
+    has_stopped: bool
+    """Its node is known to have stopped it."""
+    warning: str = ""
+
+
 class Corrections(NamedTuple):
-    host: str
-    volumes: tuple[str, ...]
-    """Those whose node affinity must become `host`."""
-    pods: tuple[tuple[Key, str, bool], ...]
-    """The Pods on other nodes, each with its UID and whether its node is known to have stopped it."""
+    volumes: Mapping[str, Object]
+    """The patches of the PersistentVolumes."""
+    pods: tuple[Deletion, ...]
     annotations: tuple[tuple[Key, str, str | None], ...]
 
-    @property
-    def are_needed(self) -> bool:
-        return bool(self.volumes or self.pods or self.annotations)
 
-
-def corrections_for(group: Group, facts: Facts, *, rejects_request: bool) -> Corrections:
+def corrections_for(group: Group, facts: Facts, decision: Decision) -> Corrections:
     """Return how the group's volumes, Pods and claims differ from its records. Pure."""
-    host = facts.node(group.node)
-    volumes = [each.name for each in group.members if each.volume and host_of_volume(each.volume) != host.host]
-    pods = []
+    volumes = {
+        each.name: volume_change(each.volume, group, facts, goes_back=decision.goes_back)
+        for each in group.members
+        if each.volume and facts.node(group.node).exists
+    }
+    return Corrections(
+        {name: change for name, change in volumes.items() if change is not None},
+        tuple(_deletions(group, facts, decision)),
+        tuple(_annotations(group, facts, rejects_request=decision.rejects_request)),
+    )
+
+
+def _deletions(group: Group, facts: Facts, decision: Decision) -> Iterator[Deletion]:
+    """Yield the Pods that cannot use the volumes where they are, and the evicted ones that need not stay."""
     for pod in group.pods:
-        node = pod["spec"].get("nodeName") or group.node
-        if node in group.given_up or (node != group.node and controller_of(pod) and not is_being_deleted(pod)):
-            pods.append((key_of(pod), pod["metadata"]["uid"], node in group.given_up))
-    annotations = tuple(_annotations(group, facts, rejects_request=rejects_request))
-    return Corrections(host.host, tuple(volumes) if host.exists else (), tuple(pods), annotations)
+        node, is_ending = pod["spec"].get("nodeName"), is_being_deleted(pod)
+        if not node or (node == group.node and not decision.goes_back) or (node in facts.pinned and not is_ending):
+            continue
+        if node in group.given_up and pod["metadata"].get("deletionGracePeriodSeconds") != 0:
+            yield Deletion(pod, has_stopped=True)
+        elif controller_of(pod) and not is_ending:
+            yield Deletion(pod, has_stopped=False)
+    for pod in group.evicted:
+        if not must_stay(pod, group, facts, decision):
+            is_at_risk = not are_writes_copied(pod, group, facts) and bool(group.claims)
+            warning = f"Only node {group.node} has the last writes of Pod {name_of(pod)}. Do not switch it off yet."
+            yield Deletion(pod, has_stopped=True, warning=warning if is_at_risk else "")
 
 
 def _annotations(group: Group, facts: Facts, *, rejects_request: bool) -> Iterator[tuple[Key, str, str | None]]:
@@ -75,6 +99,10 @@ def _annotations(group: Group, facts: Facts, *, rejects_request: bool) -> Iterat
         present = annotations_of(claim)
         if GIVE_UP_NODE in present and (rejects_request or present[GIVE_UP_NODE] != group.node):
             yield key_of(claim), GIVE_UP_NODE, None
+        if WAIVE in present and (rejects_request or not waiver_of(claim, group.node)):
+            yield key_of(claim), WAIVE, None
+        if DISCARD_WRITES in present and group.others == [group.replica]:
+            yield key_of(claim), DISCARD_WRITES, None
         record, before = group.records[name], present.get(MISSING_WRITES, "")
         terms = (term for term in record.terms if facts.node(term.node).exists or term.name not in facts.stated)
         note = next_note(before, terms, record.outcomes)
@@ -86,29 +114,49 @@ def _annotations(group: Group, facts: Facts, *, rejects_request: bool) -> Iterat
 async def correct(work: Work, corrections: Corrections) -> None:
     """The volumes move first, so that the successors of the Pods are scheduled beside them."""
     client, group = work.client, work.group
-    for name in corrections.volumes:
+    for name, change in corrections.volumes.items():
         # The version rules out that a request which is late undoes a later switch.
         volume = next(member.volume for member in group.members if member.name == name) or {}
         metadata = {"resourceVersion": volume["metadata"]["resourceVersion"], "labels": {REPLICATED: "true"}}
-        await client.patch(
-            VOLUMES, name, {"metadata": metadata, "spec": {"nodeAffinity": affinity_for(corrections.host)}}
-        )
-    for key, uid, has_stopped in corrections.pods:
-        options: Object = {"preconditions": {"uid": uid}} | ({"gracePeriodSeconds": 0} if has_stopped else {})
-        with contextlib.suppress(NotFound, Conflict):
-            await client.delete(PODS, key.name, namespace=key.namespace, options=options)
+        await client.patch(VOLUMES, name, change | {"metadata": change["metadata"] | metadata})
+    await _delete_pods(work, corrections.pods)
     for key, name, value in corrections.annotations:
         seen = next(each for each in group.claims.values() if key_of(each) == key)
         before, metadata = annotations_of(seen), {"annotations": {name: value}}
         if name == MISSING_WRITES:  # the text continues the one that was read
             metadata["resourceVersion"] = seen["metadata"]["resourceVersion"]
         claim = await client.patch(CLAIMS, key.name, {"metadata": metadata}, namespace=key.namespace)
-        if name == GIVE_UP_NODE and before[name] not in group.given_up:
-            why = f"its files are on node {group.node}, which responds. To move them without a loss, drain that node"
-            why = why if group.replica else "no other node has a complete copy"
-            work.events.record(claim, "Warning", "RequestRejected", f"The claim ignores {GIVE_UP_NODE}, because {why}.")
+        if name in (GIVE_UP_NODE, WAIVE) and before[name].partition(":")[0] not in group.given_up:
+            message = f"The claim ignores {name}, because {_why_rejected(group, seen, name)}."
+            work.events.record(claim, "Warning", "RequestRejected", message)
     if written := {name: outcomes for name in group.claims if (outcomes := final_outcomes(group.records[name]))}:
         await work.records.change(written, lambda stored: _without_outcomes(stored, written))
+
+
+async def _delete_pods(work: Work, deletions: Iterable[Deletion]) -> None:
+    """Delete the Pods, and count each node once from which a running Pod had to go."""
+    counted = set[str]()
+    for pod, has_stopped, warning in deletions:
+        options: Object = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+        options |= {"gracePeriodSeconds": 0} if has_stopped else {}
+        try:
+            await work.client.delete(PODS, name_of(pod), namespace=key_of(pod).namespace, options=options)
+        except (NotFound, Conflict):
+            continue
+        if warning:
+            work.report("Warning", "LastWritesNotCopied", warning)
+        if (node := pod["spec"]["nodeName"]) not in counted and not is_being_deleted(pod):
+            counted.add(node)
+            for progress in work.progress.values():
+                progress.deletions[node] += 1
+
+
+def _why_rejected(group: Group, claim: Object, annotation: str) -> str:
+    if annotation == WAIVE and not waiver_of(claim, group.node):
+        return f"its value is not {group.node}: with some of {','.join(each.option for each in Safeguard)}"
+    if not group.replica:
+        return "no other node has a complete copy"
+    return f"its files are on node {group.node}, which responds. To move them without a loss, drain that node"
 
 
 def _without_outcomes(records: Mapping[str, Record], written: Mapping[str, list[Outcome]]) -> dict[str, Record]:

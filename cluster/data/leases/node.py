@@ -19,6 +19,7 @@ from cluster.data.leases.enforcement import PodProcesses
 from cluster.data.leases.fences import ANSWERS, ENFORCED, GUARDED, NAME, NAMESPACE, PAUSED, SHORT_LEASES, Fence
 from cluster.data.leases.lease import Lease
 from cluster.data.leases.node_leases import REQUEST_SECONDS, TICK_SECONDS, NodeLeases, Read, Saved
+from cluster.data.leases.promise_times import ACROSS_RESTARTS, PromiseTimes
 from cluster.data.leases.timers import STANDARD
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError, Forbidden
@@ -63,6 +64,7 @@ class NodeFences(NodeLeases):
     ) -> None:
         super().__init__(client, (own_file, guard_file), processes, boot_id, clock)
         self._node_name, self._pods, self._is_pod_ending, self._is_ready = node_name, pods, is_ending, is_ready
+        self._promise_times = PromiseTimes(own_file.with_suffix(".promises"))
         self.synced = asyncio.Event()
         self._admitted: set[str] = set()
         """The UIDs of the Pods whose containers were allowed to start."""
@@ -106,11 +108,15 @@ class NodeFences(NodeLeases):
 
     def promise(self, node: str, terms: Iterable[str]) -> list[str]:
         """Confirm the leases of another node's volumes, of which this node has the replicas. Return their terms."""
-        return self._promises.give(node, terms)
+        if given := self._promises.give(node, terms):
+            self._promise_times.note(node)
+        return given
 
     def silences(self) -> dict[str, float]:
-        """Return the seconds since `promise` last confirmed each term."""
-        return self._promises.silences()
+        """Return the seconds since `promise` last confirmed each term, or else since the kubelet's start."""
+        silences = self._promises.silences()
+        longer = {name: self._promise_times.silence(term.node) for name, term in self._promises.terms.items()}
+        return silences | {name + ACROSS_RESTARTS: each for name, each in longer.items() if each > silences[name] + 1}
 
     async def final_silences(self) -> dict[str, float]:
         """Return the `silences` of the terms that are revoked now. Raises ApiError, TimeoutError or ValueError."""
@@ -123,7 +129,7 @@ class NodeFences(NodeLeases):
         """Run until cancelled."""
         try:
             async with asyncio.TaskGroup() as tasks:
-                for work in (self._keep, self._watch, self._follow):
+                for work in (self._keep, self._watch, self._follow, self._promise_times.run):
                     tasks.create_task(restart_on_error("fencing", work, TICK_SECONDS), name="fencing")
         finally:
             if self._leases:
@@ -257,7 +263,7 @@ class NodeFences(NodeLeases):
 
     async def _report(self) -> None:
         leases = {lease.fence.term: lease for lease in self._leases.values()}
-        is_guarded = self._is_saved and self._has_other_run(GUARD_SECONDS)
+        is_guarded = (self._is_saved or self._is_known_to_guard()) and self._has_other_run(GUARD_SECONDS)
         if leases and not is_guarded and self._clock() < self._guard_due:
             return
         errors = {term: self._replica_renewal.error(term) for term in leases}
@@ -274,6 +280,11 @@ class NodeFences(NodeLeases):
             async with asyncio.timeout(REQUEST_SECONDS):
                 await self._client.patch(resources.NODES, self._node_name, {"metadata": {"annotations": annotations}})
             self._reported = (self._clock(), annotations)
+
+    def _is_known_to_guard(self) -> bool:
+        """Return whether the guard has all leases and Pods, as it still does after the disk has become read-only."""
+        theirs = {lease.fence.term: lease.pods for lease in (self._other.leases if self._other else ())}
+        return all(each.fence.term in theirs and each.pods <= theirs[each.fence.term] for each in self._leases.values())
 
     def _answer(self, lease: Lease) -> str:
         """Return the challenge if the stand-in's lease, which begins with it, would not outlast this one."""

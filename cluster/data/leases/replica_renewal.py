@@ -11,11 +11,13 @@ import secrets
 from collections.abc import Awaitable, Callable, Sequence
 
 from cluster.api import resources
-from cluster.api.storage.replicas import RENEWAL
+from cluster.api.storage.replicas import RENEWAL, RENEWED_AT
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.data.leases.lease import Lease
 from cluster.data.leases.promises import ASK_SECONDS, Witnesses
 from cluster.machinery.status_errors import ApiError
+from cluster.machinery.timestamps import format_time
 
 log = logging.getLogger(__name__)
 
@@ -69,9 +71,9 @@ class ReplicaRenewal:
         Return when the write began. A term that a later read finds unrevoked is confirmed from then on, because the
         controller revokes first, and then looks for the mark.
         """
-        began, change = self._clock(), {"metadata": {"annotations": {RENEWAL: secrets.token_hex(8)}}}
+        began, annotations = self._clock(), {RENEWAL: secrets.token_hex(8), RENEWED_AT: format_time(utc_now())}
         async with asyncio.timeout(_API_SECONDS):
-            await self._client.patch(resources.NODES, node, change)
+            await self._client.patch(resources.NODES, node, {"metadata": {"annotations": annotations}})
         return began
 
     async def _ask(self, address: str, leases: Sequence[Lease]) -> None:

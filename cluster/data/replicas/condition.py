@@ -41,8 +41,6 @@ def _sentence(text: str) -> str:
 def _without_files(group: Group, facts: Facts) -> str:
     """The disk may only be unmounted, so a person decides."""
     what = f"{_sentence(facts.errors[FILES])} Check that its disk is mounted."
-    if not group.replica:
-        return f"{what} No other node has a complete copy."
     return f"{what} If the files are lost, continue from the replica with `{request_command(group)}`."
 
 

@@ -105,9 +105,12 @@ class Copying:
         copy = await self._confirm(source, target, Role.CLOSED) or await self._send(source, target, Turn())
         await for_each(self._volumes, lambda volume: target.promote(volume, copy))
         await work.records.change_each(self._records, lambda record: handed_over(record, self._target))
-        work.report(
-            "Normal", "Switched", f"The files have moved from node {source.node} to {target.node}, with all writes."
-        )
+
+    async def send_last_writes(self) -> None:
+        """Send one more copy from a node whose Pods have stopped."""
+        source, target = self._work.copies(self._work.group.node), self._work.copies(self._target)
+        if not await self._confirm(source, target, Role.ACTIVE):
+            await self._send(source, target, Turn())
 
     def _copier(self, source: NodeCopies, target: NodeCopies) -> InstantCopier:
         return InstantCopier(source, target, {volume: volume for volume in self._volumes}, self._prefix)
@@ -209,7 +212,6 @@ class Copying:
             await work.records.change_each(
                 {volume: record}, lambda old: replace(handed_over(old, found[0]), replica="")
             )
-            work.report("Warning", "FilesFound", f"The current files of volume {volume} are on node {found[0]}.")
             raise ChangedError
         if not is_closed:
             work.progress[volume].errors[FILES] = why = f"node {record.node} lacks the files of volume {volume}"

@@ -1,18 +1,22 @@
 """Decide the next records, the next action and the condition of a group of replicated volumes. Pure."""
 
+import dataclasses
 from dataclasses import dataclass
 from enum import StrEnum
 
 from msgspec.structs import replace
 
-from cluster.api.storage.replicas import OUTDATED, Reason, Record, Term
+from cluster.api.storage.replicas import OUTDATED, Outcome, Reason, Record, Term
 from cluster.data.copies.updates import NODE_WAIT
-from cluster.data.replicas import promotion
-from cluster.data.replicas.condition import FILES, is_source_broken, last_failure, survival
-from cluster.data.replicas.facts import LEASE_WAIT, Facts, silence_of
+from cluster.data.replicas import arrival, promotion
+from cluster.data.replicas.condition import FILES, IMAGES, is_source_broken, last_failure, survival
+from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group, Member
+from cluster.data.replicas.loss_notes import loss_of
 from cluster.data.replicas.placement import choose_target
+from cluster.data.safeguards import Proof
 from cluster.machinery.objects import key_of
+from cluster.shell_quoting import shell_command
 
 _FORGET_SECONDS = 1.5 * NODE_WAIT.total_seconds()
 """A machine whose Node was deleted has killed its paused Pods by then, so it no longer needs its revoked term."""
@@ -32,7 +36,13 @@ class Decision:
     """They must be stored before the action begins."""
     action: Action = Action.WAIT
     target: str = ""
+    proof: Proof | None = None
+    """That on which a promotion relies."""
     condition: tuple[Reason, str] | None = None
+    to_survey: tuple[str, ...] = ()
+    """The nodes that are asked which files they have."""
+    goes_back: bool = False
+    """The Pods must leave the node, because they cannot start there."""
     to_settle: tuple[str, ...] = ()
     """The nodes whose directories become replicas."""
     to_clear: tuple[str, ...] = ()
@@ -47,27 +57,35 @@ def decide(group: Group, facts: Facts) -> Decision:
         return Decision(records=records)
     if not group.claims:
         return _without_claim(group, facts)
-    host, silence = facts.node(group.node), silence_of(group, facts)
-    is_current = facts.complete_until is not None and facts.now - facts.complete_until <= OUTDATED
-    is_requested = promotion.is_requested(group)
-    is_healthy = host.has_answered and not is_source_broken(group, facts) and not promotion.is_begun(group)
-    is_lost = not host.has_answered and (
-        silence >= LEASE_WAIT or promotion.is_begun(group) or promotion.is_known_off(group, facts)
-    )
-    has_replica = bool(group.replica) and (facts.node(group.replica).is_reachable or FILES in facts.errors)
+    facts = _with_pinned_pods(group, facts)
+    host, why_lost = facts.node(group.node), promotion.why_lost(group, facts)
+    is_requested = bool(promotion.waived(group, facts))
+    is_healthy = host.has_answered and not is_source_broken(group, facts)
+    has_replica = bool(group.replica) and facts.node(group.replica).is_reachable
     # Such a request must not hold up a new replica, or take effect days later, when the old one returns.
-    is_pointless = host.has_answered and not has_replica
-    if is_lost or (is_requested and not (is_healthy or is_pointless)):
-        return _without_source(group, facts, silence, is_lost=is_lost)
-    return _with_source(group, facts, is_current=is_current, rejects_request=is_requested)
+    is_pointless = host.has_answered and not has_replica and FILES not in facts.errors
+    lacks_all_files = FILES in facts.errors and not promotion.has_replica(group, facts)
+    if why_lost or group.is_revoked or lacks_all_files or (is_requested and not (is_healthy or is_pointless)):
+        return _without_source(group, facts, why_lost)
+    return _with_source(group, facts, rejects_request=is_requested)
+
+
+def _with_pinned_pods(group: Group, facts: Facts) -> Facts:
+    """Return the facts in which Pods that keep returning to another node can run only there."""
+    nodes = {pod["spec"].get("nodeName") for pod in group.pods}.intersection(facts.pinned) - {group.node}
+    if not nodes:
+        return facts
+    why = f"their controller creates them on node {min(nodes)}"
+    return dataclasses.replace(facts, obstacle=lambda node: facts.obstacle(node) if nodes == {node} else why)
 
 
 def _refreshed(member: Member, group: Group, facts: Facts) -> Record:
     """Return the record with what has changed among the Pods, the claims and the nodes."""
     record, host = member.record, facts.node(group.node)
+    can_write = host.has_answered and not promotion.why_lost(group, facts)
 
     def is_forgotten(name: str) -> bool:
-        if name == record.replica and member.volume is not None and not host.has_answered:
+        if name == record.replica and member.volume is not None and not can_write:
             return False  # it may join again with the only files that are left
         node = facts.node(name)
         return not node.exists and (name not in group.given_up or node.unusable >= _FORGET_SECONDS)
@@ -79,11 +97,11 @@ def _refreshed(member: Member, group: Group, facts: Facts) -> Record:
         others=tuple(node for node in record.others if node not in gone),
         partners=tuple(name for name in group.names if name != member.name),
         terms=tuple(term for term in record.terms if term.node not in gone),
-        is_held=record.is_held and not host.has_answered,
+        is_held=record.is_held and not (can_write and host.is_ready),
     )
     if (term := record.term) is None:
         return record
-    if term.is_revoked and not (host.has_answered and not promotion.is_requested(group)):
+    if term.is_revoked and not (can_write and host.is_ready and not promotion.waived(group, facts)):
         return record
     if term.is_revoked or member.claim is None or key_of(member.claim) != (term.namespace, term.claim):
         return record.with_term(None)
@@ -114,38 +132,68 @@ def _forget_replica(group: Group) -> Decision:
     return Decision(records={member.name: replace(member.record, replica="", others=others)})
 
 
-def _without_source(group: Group, facts: Facts, silence: float, *, is_lost: bool) -> Decision:
-    what = f"Node {group.node} {'does not respond' if is_lost else 'is to be given up'}."
-    if why := promotion.why_not_promote(group, facts, silence):
-        # A request that cannot be met must not stop the copies, which may succeed again.
-        action = Action.COPY if group.replica and not is_lost and not promotion.is_begun(group) else Action.WAIT
-        condition = Reason.WAITING_FOR_NODE, f"{what} {why}"
-        return Decision(records=group.records, action=action, target=group.replica, condition=condition)
-    message = f"{what} The replica on node {group.replica} takes its place."
-    message += last_failure(facts) if promotion.is_begun(group) else ""
+def _without_source(group: Group, facts: Facts, why_lost: str) -> Decision:
+    host, successor = facts.node(group.node), promotion.successor_of(group, facts)
+    lacks_files = "lacks the files. Check that its disk is mounted" if FILES in facts.errors else ""
+    what = f"Node {host.name} {why_lost or lacks_files or 'is to be given up'}."
+    others = () if promotion.has_replica(group, facts) else group.others
+    to_survey = tuple(node for node in others if facts.node(node).has_answered)
+    if why := promotion.why_not_promote(group, facts, is_lost=bool(why_lost)):
+        # The copies may succeed again, and they find files that have returned.
+        keeps_copying = not group.is_revoked and (host.has_answered or not why_lost)
+        return Decision(
+            records=group.records,
+            action=Action.COPY if keeps_copying else Action.WAIT,
+            target=group.replica,
+            condition=(Reason.WAITING_FOR_NODE, f"{what} {why}"),
+            to_survey=to_survey,
+        )
+    message = f"{what} Node {successor} takes its place.{last_failure(facts) if group.is_revoked else ''}"
     return Decision(
-        records=group.records, action=Action.PROMOTE, target=group.replica, condition=(Reason.PROMOTING, message)
+        records=group.records,
+        action=Action.PROMOTE,
+        target=successor,
+        proof=promotion.proof_for(group, facts, successor),
+        condition=(Reason.PROMOTING, message),
+        to_survey=to_survey,
     )
 
 
-def _with_source(group: Group, facts: Facts, *, is_current: bool, rejects_request: bool) -> Decision:
+def _with_source(group: Group, facts: Facts, *, rejects_request: bool) -> Decision:
     host, nodes = facts.node(group.node), {pod["spec"].get("nodeName") or "" for pod in group.pods}
+    is_current = facts.complete_until is not None and facts.now - facts.complete_until <= OUTDATED
     is_leaving = host.is_cordoned or host.is_shutting_down
-    must_leave = host.name not in nodes and (bool(facts.obstacle(host.name)) if "" in nodes else is_leaving)
+    is_needed_elsewhere = "" in nodes or not nodes.isdisjoint(facts.pinned)
+    must_leave = host.name not in nodes and (bool(facts.obstacle(host.name)) if is_needed_elsewhere else is_leaving)
     target = choose_target(group, facts, is_urgent=is_leaving or must_leave)
     records = {member.name: _for_target(member, group, facts, target) for member in group.members}
     is_ready = bool(target) and target == group.replica and facts.node(target).is_usable
-    if must_leave and is_ready and host.is_reachable and FILES not in facts.errors and not facts.obstacle(target):
-        message = f"Node {host.name} is handing the files over to node {target}.{last_failure(facts)}"
-        condition = Reason.SWITCHING, message
-        return Decision(records=records, action=Action.SWITCH, target=target, condition=condition)
+    can_switch = is_ready and host.is_reachable and FILES not in facts.errors
+    failure = arrival.failure_to_start(group, facts)
+    goes_back = bool(failure or arrival.is_going_back(group, facts)) and can_switch and is_current
+    goes_back = goes_back and IMAGES not in facts.errors and host.name not in facts.pinned
+    if (must_leave or goes_back) and can_switch and not facts.obstacle(target):
+        cause = f"The Pods cannot start on node {host.name}. " if goes_back else ""
+        message = f"{cause}Node {host.name} is handing the files over to node {target}.{last_failure(facts)}"
+        return Decision(
+            records=records,
+            action=Action.COPY if host.name in nodes else Action.SWITCH,
+            target=target,
+            condition=(Reason.SWITCHING, message),
+            goes_back=goes_back,
+        )
+    condition = survival(group, facts, target)
+    if failure and group.replica and facts.node(group.replica).is_cordoned:
+        command = shell_command("kubectl", "uncordon", group.replica)
+        condition = Reason.SWITCHING, f"{failure} To let the files go back to node {group.replica}, run `{command}`."
     spares = [node for node in group.others if node not in (target, group.replica) and facts.node(node).has_answered]
+    spares = [node for node in spares if not facts.node(node).disk_failure]
     to_clear = tuple(node for node in spares if (is_ready and is_current) or node in facts.refusals)
     return Decision(
         records=records,
         action=Action.COPY if host.is_reachable else Action.WAIT,
         target=target,
-        condition=survival(group, facts, target),
+        condition=condition,
         to_settle=tuple(node for node in spares if node in to_clear or node in group.given_up) * host.has_answered,
         to_clear=to_clear * host.has_answered,
         rejects_request=rejects_request,
@@ -164,7 +212,7 @@ def _for_target(member: Member, group: Group, facts: Facts, target: str) -> Reco
     witness = facts.node(group.replica) if group.replica else None
     if not host.has_answered or member.claim is None:  # a node that has just died must keep its term
         return record
-    if witness is None or not witness.is_usable or witness.is_needed_by_api or host.is_needed_by_api:
+    if witness is None or not witness.is_up or witness.is_needed_by_api or host.is_needed_by_api:
         return record.with_term(None)
     if record.term is not None and (record.term.witness, record.term.address) == (witness.name, witness.address):
         return record
@@ -182,8 +230,23 @@ def handed_over(record: Record, target: str) -> Record:
 
 
 def promoted(record: Record, target: str, complete_until: str) -> Record:
-    """Return the record after a promotion. The former node keeps its revoked term."""
+    """Return the record after a promotion. The former node keeps its revoked term, and the target loses its own."""
     terms = tuple(
-        replace(term, complete_until=complete_until) if term is record.term else term for term in record.terms
+        replace(term, witness=target, complete_until=complete_until) if term is record.term else term
+        for term in record.terms
+        if term.node != target
     )
-    return replace(handed_over(record, target), replica="", terms=terms)
+    regained = {loss_of(term) for term in record.terms if term.node == target} - {each.loss for each in record.outcomes}
+    outcomes = (*record.outcomes, *(Outcome(loss=loss) for loss in regained))
+    return replace(handed_over(record, target), replica="", terms=terms, outcomes=outcomes)
+
+
+def describe_move(before: Record, after: Record) -> tuple[str, str, str] | None:
+    """Return the type, the reason and the message of the Event for a change of a record, if the files have moved."""
+    if before.node == after.node:
+        return None
+    if loss := loss_of(next((term for term in after.terms if term.node == before.node), None)):
+        return "Warning", "ReplicaPromoted", loss
+    if after.replica == before.node:
+        return "Normal", "Switched", f"The files have moved from node {before.node} to {after.node}, with all writes."
+    return "Warning", "FilesFound", f"The current files are on node {after.node}."

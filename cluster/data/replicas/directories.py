@@ -5,6 +5,7 @@ A kubelet deletes only files that are also in a copy. If the volume's current no
 retained claim first.
 """
 
+import asyncio
 import contextlib
 import secrets
 from collections.abc import Collection, Mapping, Sequence
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 from cluster.api.storage.annotations import SELECTED_NODE
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.local_volumes import Role
-from cluster.api.storage.replicas import LACKED_BY_REPLICA, Outcome, Record
+from cluster.api.storage.replicas import DISCARD_WRITES, LACKED_BY_REPLICA, Outcome, Record
 from cluster.client.rest import get_or_none
 from cluster.clock import utc_now
 from cluster.data.applications.changes.claims import VOLUMES
@@ -23,16 +24,20 @@ from cluster.data.copies.instant.copies import Absent, Listing
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE, STANDBY
+from cluster.data.replicas.facts import Holding
 from cluster.data.replicas.groups import Member
 from cluster.data.replicas.loss_notes import loss_of
 from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
 from cluster.data.standbys.storage import wait_until_bound
-from cluster.machinery.objects import key_of, labels_of
-from cluster.machinery.status_errors import AlreadyExists
-from cluster.machinery.timestamps import format_time
+from cluster.data.waiting import for_each
+from cluster.machinery.objects import annotations_of, key_of, labels_of
+from cluster.machinery.status_errors import AlreadyExists, Forbidden, NotFound
+from cluster.machinery.timestamps import format_time, parse_time
+from cluster.shell_quoting import shell_command
 
 _UNMERGED_PREFIX = "unmerged-"
+_SURVEY_SECONDS = 10.0
 
 
 async def listing_or_none(copies: NodeCopies, volume: str) -> Listing | None:
@@ -47,6 +52,28 @@ async def unchanged_copy(copies: NodeCopies, volume: str, names: Sequence[str]) 
         if await copies.is_unchanged(volume, name):
             return name
     return ""
+
+
+async def holding_on(work: Work, node: str) -> Holding | None:
+    """Return the files with which the group could continue on the node, if it has those of all volumes."""
+    copies, names = work.copies(node), work.group.names
+    listings = await for_each(names, lambda volume: listing_or_none(copies, volume))
+    if len(roles := [listing.role for listing in listings if listing]) < len(names):
+        return None
+    terms = [term for record in work.group.records.values() for term in record.terms if term.node == node]
+    if terms and set(roles) != {Role.REPLICA}:
+        is_whole = Role.REPLICA not in roles and len(terms) == len(names)
+        return Holding(min(parse_time(term.complete_until) for term in terms), is_own=True) if is_whole else None
+    complete = [copy for copy in await copies.complete(names) if copy.name.startswith(REPLICA_PREFIX)]
+    return Holding(complete[-1].time) if complete else None
+
+
+async def survey(work: Work, nodes: Sequence[str]) -> None:
+    """Find out which files the nodes have."""
+    found = await for_each(nodes, lambda node: holding_on(work, node))
+    for progress in work.progress.values():
+        progress.holdings = {node: holding for node, holding in zip(nodes, found, strict=True) if holding}
+    await asyncio.sleep(_SURVEY_SECONDS)
 
 
 async def settle(work: Work, node: str, records: Mapping[str, Record]) -> None:
@@ -77,20 +104,23 @@ async def _demote(work: Work, member: Member, former: NodeCopies, record: Record
     if current.role is not Role.ACTIVE:
         raise BackupError(f"node {work.group.node} does not have the current files of volume {volume}")
     await former.close(volume)
-    names, prefix, kept = await former.names(volume), prefix_for(work.group.node, former.node), ""
+    names, prefix, text = await former.names(volume), prefix_for(work.group.node, former.node), ""
     copy = await unchanged_copy(former, volume, [n for n in names if n.startswith(prefix) and n in current.names])
     if not copy:
         if not (copy := await unchanged_copy(former, volume, [n for n in names if n.startswith(_UNMERGED_PREFIX)])):
             await former.take([volume], copy := f"{_UNMERGED_PREFIX}{secrets.token_hex(4)}")
-        kept = await _retain(work, member, former, copy)
-    if kept or former.node in work.group.given_up:  # afterwards, no further attempt could repeat the comparison
-        await _store_outcome(work, member, record, former.node, kept)
+        if await _discard(work, member, copy):
+            text = "They were discarded on request."
+        else:
+            text = f"Claim {await _retain(work, member, former, copy)} has its files."
+    if text or former.node in work.group.given_up:  # afterwards, no further attempt could repeat the comparison
+        await _store_outcome(work, member, record, former.node, text)
     await former.demote(volume, copy)
 
 
-async def _store_outcome(work: Work, member: Member, record: Record, node: str, kept: str) -> None:
-    """`kept` is the claim that has got the node's files, or "" if the current node has them all."""
-    text = kept and f"Node {node} had writes that the claim lacks. Claim {kept} has its files."
+async def _store_outcome(work: Work, member: Member, record: Record, node: str, fate: str) -> None:
+    """`fate` is a sentence about the writes that only the node had, or "" if there were none."""
+    text = fate and f"Node {node} had writes that the claim lacks. {fate}"
 
     def with_result(stored: Record) -> Record:
         return _with_outcome(stored, Outcome(loss=_loss_on(node, stored), text=text))
@@ -98,7 +128,7 @@ async def _store_outcome(work: Work, member: Member, record: Record, node: str, 
     await work.records.change_each({member.name: record}, with_result)
     if member.claim is not None:
         message = text or f"Node {node} has returned, and had no write that the claim lacks."
-        work.events.record(member.claim, "Warning" if kept else "Normal", "FormerVolumeSettled", message)
+        work.events.record(member.claim, "Warning" if fate else "Normal", "FormerVolumeSettled", message)
 
 
 def _loss_on(node: str, record: Record) -> str:
@@ -109,12 +139,28 @@ def _with_outcome(record: Record, outcome: Outcome) -> Record:
     return record if outcome in record.outcomes else replace(record, outcomes=(*record.outcomes, outcome))
 
 
+def _retained_name(claim: str, copy: str) -> str:
+    return f"{claim[:230].rstrip('.')}-before-{copy.removeprefix(_UNMERGED_PREFIX)}"
+
+
+async def _discard(work: Work, member: Member, copy: str) -> bool:
+    """Return whether a person has given up the files of this very copy, and delete the claim that waits for them."""
+    if member.claim is None:
+        return False
+    namespace, claim = key_of(member.claim)
+    if (name := _retained_name(claim, copy)) != annotations_of(member.claim).get(DISCARD_WRITES):
+        return False
+    with contextlib.suppress(NotFound):
+        await work.client.delete(CLAIMS, name, namespace=namespace)
+    return True
+
+
 async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> str:
     """Give a new retained claim on the same node the files of the copy, and return its name."""
     if member.claim is None or member.volume is None:
         raise BackupError(f"volume {member.name} has no claim")
     (namespace, claim), spec = key_of(member.claim), member.volume["spec"]
-    name = f"{claim[:230].rstrip('.')}-before-{copy.removeprefix(_UNMERGED_PREFIX)}"
+    name = _retained_name(claim, copy)
     since = next((f" after {term.complete_until}" for term in member.record.terms if term.node == former.node), "")
     why = f"it has the files of {claim} from node {former.node}, with writes{since}{LACKED_BY_REPLICA}"
     annotations = {SELECTED_NODE: former.node, RETAINED_REASON: why, RETAINED_SINCE: format_time(utc_now())}
@@ -127,16 +173,22 @@ async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> 
             "resources": {"requests": {"storage": spec["capacity"]["storage"]}},
         },
     }
-    with contextlib.suppress(AlreadyExists):
-        await work.client.create(CLAIMS, manifest)
-    # The provisioner gives up a node that was full or not ready.
-    await work.client.patch(
-        CLAIMS, name, {"metadata": {"annotations": {SELECTED_NODE: former.node}}}, namespace=namespace
-    )
     try:
+        with contextlib.suppress(AlreadyExists):
+            await work.client.create(CLAIMS, manifest)
+        # The provisioner gives up a node that was full or not ready.
+        change = {"metadata": {"annotations": {SELECTED_NODE: former.node}}}
+        await work.client.patch(CLAIMS, name, change, namespace=namespace)
         await wait_until_bound(work.client, namespace, name)
-    except BackupError as error:
-        why = f"node {former.node} has writes that the claim lacks, and cannot keep them in a claim: {error}"
+    except (BackupError, Forbidden) as error:
+        remedy = "Raise the namespace's quota" if isinstance(error, Forbidden) else "Free space on that node"
+        discard = shell_command(
+            "kubectl", "annotate", "--overwrite", "pvc", "-n", namespace, claim, f"{DISCARD_WRITES}={name}"
+        )
+        why = (
+            f"node {former.node} has writes that the claim lacks, and cannot keep them in a claim: {error}. {remedy}, "
+            f"or discard those writes with `{discard}`"
+        )
         raise BackupError(why, reason=Reason.LIMIT_EXCEEDED) from error
     kept = await work.client.get(CLAIMS, name, namespace=namespace)
     # A user can create a claim with this name, but only the provisioner gives it a volume with the claim's UID.

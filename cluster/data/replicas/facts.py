@@ -2,9 +2,11 @@
 
 import datetime as dt
 import math
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
+from cluster.data.leases.promise_times import ACROSS_RESTARTS
 from cluster.data.leases.timers import SHORT
 from cluster.data.replicas.groups import Group
 
@@ -12,6 +14,8 @@ LEASE_WAIT = SHORT.wait
 """After this long without a confirmation, a node has paused the Pods of a replicated volume."""
 SILENT_SECONDS = 8.0
 """A kubelet that restarts is back sooner."""
+_UNREADY_SECONDS = 90.0
+"""A node that cannot reach the API is not ready by then."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,10 +43,18 @@ class NodeFacts:
     """Its kubelet has answered a moment ago."""
     unanswered: float = 0.0
     """For how long the requests to its kubelet have failed."""
+    answered: float = 0.0
+    """For how long its kubelet has answered without a gap."""
+    disk_failure: str = ""
+    """Why its kubelet reports that the volumes cannot be written to."""
+    failed: float = 0.0
+    """For how long it has had a `disk_failure`."""
     unusable: float = 0.0
     """For how long it has not been `is_usable`."""
     mark_age: float = math.inf
     """The time since it was seen to renew a lease through the API, or to start again."""
+    renewal_age: float = math.inf
+    """The time since it last renewed a lease through the API, even if that was before this controller's start."""
     silences: Mapping[str, float] = field(default_factory=dict)
     """As a witness: the time since it last confirmed each term."""
     enforced: Mapping[str, str] = field(default_factory=dict)
@@ -53,9 +65,14 @@ class NodeFacts:
         return self.exists and self.unanswered < SILENT_SECONDS
 
     @property
+    def is_up(self) -> bool:
+        """Whether it could take over a volume."""
+        return self.is_reachable and self.is_ready and not (self.is_shutting_down or self.disk_failure)
+
+    @property
     def is_usable(self) -> bool:
         """Whether it could take over Pods."""
-        return self.is_reachable and self.is_ready and not (self.is_cordoned or self.is_shutting_down)
+        return self.is_up and not self.is_cordoned
 
     @property
     def is_announced(self) -> bool:
@@ -68,9 +85,20 @@ class NodeFacts:
             "is restarting": self.is_shutting_down,
             "does not respond": not self.is_reachable,
             "is not ready": not self.is_ready,
+            "has a failed disk": bool(self.disk_failure),
             "is cordoned": self.is_cordoned,
         }
         return next((text for text, applies in reasons.items() if applies), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Holding:
+    """The files of a group that a node has, although it is not the replica."""
+
+    time: dt.datetime
+    """They have all writes before it."""
+    is_own: bool = False
+    """They are those that its Pods used before it was given up, and not a copy."""
 
 
 @dataclass(slots=True)
@@ -85,6 +113,12 @@ class Progress:
     """Until when each node is not tried again, and why."""
     stated: set[str] = field(default_factory=set)
     """The terms whose missing writes the claim was seen to state."""
+    holdings: dict[str, Holding] = field(default_factory=dict)
+    """By node, while the group waits without a replica."""
+    evicted: dict[str, dt.datetime] = field(default_factory=dict)
+    """When each evicted Pod was first seen to have ended, by its UID."""
+    deletions: Counter[str] = field(default_factory=Counter)
+    """How often Pods were deleted to get them off each node, since the files last moved."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,6 +147,10 @@ class Facts:
     errors: Mapping[str, str] = field(default_factory=dict)
     refusals: Mapping[str, str] = field(default_factory=dict)
     stated: Collection[str] = ()
+    holdings: Mapping[str, Holding] = field(default_factory=dict)
+    evicted: Mapping[str, dt.datetime] = field(default_factory=dict)
+    pinned: Collection[str] = ()
+    """The nodes to which the Pods keep returning when they are deleted, as with `nodeName`."""
     new_term: str = ""
     """A name that no term has had."""
 
@@ -124,3 +162,29 @@ def silence_of(group: Group, facts: Facts) -> float:
     reports = [facts.node(term.witness).silences.get(term.name) for term in terms if term is not None]
     heard = min((seconds for seconds in reports if seconds is not None), default=host.unanswered)
     return 0.0 if host.has_answered else min(heard, host.mark_age)
+
+
+def lapse_of(group: Group, facts: Facts) -> float:
+    """
+    Return for how long a node that answers has renewed no lease, although the API was there to confirm it.
+
+    A revoked term cannot be renewed. So a node that is ready long afterwards has found its way back to the API.
+    """
+    host = facts.node(group.node)
+    seconds = min(_witness_silence(group, facts), host.mark_age, host.answered)
+    return 0.0 if group.is_revoked and host.is_ready and seconds >= _UNREADY_SECONDS else seconds
+
+
+def time_without_writes(group: Group, facts: Facts) -> float:
+    """Return for how long the Pods are known to have been unable to write, also before this controller's start."""
+    host = facts.node(group.node)
+    without_lease = min(_witness_silence(group, facts, ACROSS_RESTARTS), host.renewal_age)
+    return max(silence_of(group, facts), lapse_of(group, facts), host.failed, without_lease)
+
+
+def _witness_silence(group: Group, facts: Facts, ending: str = "") -> float:
+    terms = [record.term for record in group.records.values()]
+    return min(
+        facts.node(term.witness).silences.get(term.name + ending, 0.0) if term and term.is_enforced else 0.0
+        for term in terms
+    )

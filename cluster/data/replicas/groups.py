@@ -19,6 +19,8 @@ class Member:
     """None unless it is bound."""
     pods: Sequence[Object] = ()
     """Those that mount the claim and have not ended, without those of backups and restores."""
+    evicted: Sequence[Object] = ()
+    """Those that have ended, and that their kubelet keeps until their last writes are on another node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,13 +68,22 @@ class Group:
         return {term.node for term in terms if term.node != self.node}
 
     @property
+    def is_revoked(self) -> bool:
+        """Whether a promotion has begun."""
+        return any(member.record.term is not None and member.record.term.is_revoked for member in self.members)
+
+    @property
+    def evicted(self) -> list[Object]:
+        return list({pod["metadata"]["uid"]: pod for member in self.members for pod in member.evicted}.values())
+
+    @property
     def pods(self) -> list[Object]:
         return list({pod["metadata"]["uid"]: pod for member in self.members for pod in member.pods}.values())
 
     @property
     def wanted_pods(self) -> list[Object]:
         """The Pods that another node would have to run. One that is being deleted stands for its successor."""
-        return [pod for pod in self.pods if not is_being_deleted(pod)] or self.pods
+        return [pod for pod in self.pods if not is_being_deleted(pod)] or self.pods or self.evicted
 
 
 def groups_of(members: Mapping[str, Member]) -> Iterator[Group]:

@@ -27,6 +27,8 @@ def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
 
     if keeper is not None and keeper.is_usable and not any(drawbacks(keeper)) and not facts.obstacle(keeper.name):
         return keeper.name
+    if keeper is not None and keeper.disk_failure:
+        keeper = None
     fallback = keeper.name if keeper is not None and keeper.is_reachable else ""
     if keeper is not None and keeper.exists and not keeper.is_usable and not (is_urgent or keeper.is_leaving):
         is_planned = keeper.is_cordoned or keeper.is_shutting_down

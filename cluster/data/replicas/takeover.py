@@ -1,8 +1,9 @@
-"""Promote the replica of a group whose node is silent. cluster/decisions/0094-replicated-volumes.md has the proof."""
+"""Promote the replica of a group whose node is lost. cluster/decisions/0094-replicated-volumes.md has the proof."""
 
 import asyncio
 import datetime as dt
 import itertools
+import logging
 from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
@@ -14,28 +15,33 @@ from cluster.client.rest import get_or_none
 from cluster.clock import monotonic
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.errors import BackupError
+from cluster.data.replicas.copying import Copying
 from cluster.data.replicas.decision import promoted
-from cluster.data.replicas.directories import unchanged_copy
+from cluster.data.replicas.directories import holding_on, unchanged_copy
 from cluster.data.replicas.facts import LEASE_WAIT
-from cluster.data.replicas.loss_notes import describe_loss
 from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
+from cluster.data.safeguards import Proof
 from cluster.data.waiting import for_each
 from cluster.machinery.objects import Object, annotations_of, key_of
+from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 
-_POLL_SECONDS = 0.25
+log = logging.getLogger(__name__)
+
+_POLL_SECONDS, _LAST_WRITES_SECONDS = 0.25, 10.0
 
 
-async def promote(work: Work, new_term: str, *, is_off: bool) -> None:
-    """With `is_off`, only a person can tell that the node runs nothing. Raises BackupError or ApiError."""
-    group, target = work.group, work.copies(work.group.replica)
-    records = await work.records.change(group.names, lambda stored: _revoked(work, stored, new_term))
-    if not is_off:
+async def promote(work: Work, successor: str, new_term: str, proof: Proof, *, is_answering: bool) -> None:
+    """Give the group's volumes to the successor. Raises BackupError or ApiError."""
+    group, target = work.group, work.copies(successor)
+    records = await work.records.change(group.names, lambda stored: _revoked(work, stored, successor, new_term))
+    if proof is not Proof.WAIVED:
         await _wait_for_leases(work, target, [record.term.name for record in records.values() if record.term])
-    times = await _activate(work, target)
-    known = [each.complete_until for each in work.progress.values()]
-    times += [min(filter(None, known))] if all(known) else []
+    if successor == group.replica:
+        times = await _from_replica(work, target, is_answering=is_answering)
+    else:
+        times = await _from_older_files(work, target)
     time = format_time(max(times)) if times else group.claims[group.names[0]]["metadata"]["creationTimestamp"]
 
     def decide(stored: dict[str, Record]) -> dict[str, Record]:
@@ -44,17 +50,41 @@ async def promote(work: Work, new_term: str, *, is_off: bool) -> None:
         return {name: promoted(record, target.node, time) for name, record in stored.items()}
 
     await work.records.change(group.names, decide)
-    work.report("Warning", "ReplicaPromoted", describe_loss(group.node, target.node, time))
+    log.info("node %s has taken over %s from node %s, with the proof %s", successor, group.key, group.node, proof)
 
 
-def _revoked(work: Work, stored: dict[str, Record], new_term: str) -> dict[str, Record]:
+async def _from_replica(work: Work, target: NodeCopies, *, is_answering: bool) -> list[dt.datetime]:
+    """Activate the replica, and return times before which it has all writes."""
+    if is_answering:
+        try:
+            async with asyncio.timeout(_LAST_WRITES_SECONDS):
+                await Copying(work, target.node).send_last_writes()
+        except (BackupError, ApiError, TimeoutError) as error:
+            log.info("the last writes of %s stay on their node: %s", work.group.key, str(error) or "timed out")
+    times = await _activate(work, target, prefix_for(work.group.node, target.node))
+    known = [each.complete_until for each in work.progress.values()]
+    return [*times, min(filter(None, known))] if all(known) else times
+
+
+async def _from_older_files(work: Work, target: NodeCopies) -> list[dt.datetime]:
+    """Like `_from_replica`, for a node that had the volumes or their replica earlier."""
+    if (holding := await holding_on(work, target.node)) is None:
+        raise BackupError(f"node {target.node} has no complete copy")
+    if holding.is_own:  # this fails while a paused Pod has the files, and the next copy opens them again
+        await for_each(work.group.names, target.close)
+    else:
+        await _activate(work, target, REPLICA_PREFIX)
+    return [holding.time]
+
+
+def _revoked(work: Work, stored: dict[str, Record], successor: str, new_term: str) -> dict[str, Record]:
     """Return the records with revoked terms. A node without one gets one, so that it stops its Pods if it returns."""
     group, revoked = work.group, {}
     if stored != group.records:
         raise ChangedError
     for number, (name, record) in enumerate(stored.items()):
         namespace, claim = key_of(group.claims[name])
-        new = Term(name=f"{new_term}{number}", namespace=namespace, claim=claim, node=group.node, witness=group.replica)
+        new = Term(name=f"{new_term}{number}", namespace=namespace, claim=claim, node=group.node, witness=successor)
         revoked[name] = record.with_term(replace(record.term or new, is_revoked=True))
     return revoked
 
@@ -77,9 +107,9 @@ def seconds_to_wait(terms: Collection[str], silences: Mapping[str, float], node:
     return 0.0 if left <= 0 and (has_no_mark or waited >= LEASE_WAIT) else max(left, _POLL_SECONDS)
 
 
-async def _activate(work: Work, target: NodeCopies) -> list[dt.datetime]:
+async def _activate(work: Work, target: NodeCopies, prefix: str) -> list[dt.datetime]:
     """Give the replicas the files of their last common copy, and return its time if one was needed."""
-    names, prefix = work.group.names, prefix_for(work.group.node, target.node)
+    names = work.group.names
     are_replicas = await for_each(names, lambda volume: _undo_promotion(target, volume, prefix))
     if not (volumes := list(itertools.compress(names, are_replicas))):
         return []

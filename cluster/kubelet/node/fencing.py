@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import math
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -22,7 +21,8 @@ from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
-HANDOVER_SECONDS = 10.0
+HANDOVER_SECONDS, SENDING_SECONDS = 10.0, 120.0
+"""How long a shutdown waits for a switch to begin, and for one that is sending the last writes."""
 ANNOUNCE_SECONDS, RECEIPT_SECONDS = 8.0, 20.0
 """
 How long a shutdown waits for the API server, and then for the federation.
@@ -65,16 +65,20 @@ async def announce_shutdown(client: ApiClient, node_name: str, boot_id: str) -> 
         log.warning("cannot announce the shutdown: %s", str(error) or "timed out")
 
 
-async def hand_over_volumes(client: ApiClient, node_name: str) -> None:
-    """Wait briefly until the replicas have taken this node's volumes, so that their Pods need not wait for it."""
-
-    async def has_volumes() -> bool:
-        stored = await get_or_none(client, CONFIG_MAPS, replicas.NAME, replicas.NAMESPACE)
-        return any(record.node == node_name and record.replica for record in replicas.records_in(stored).values())
-
+async def hand_over_volumes(client: ApiClient, node_name: str, is_closed: Callable[[str], bool]) -> None:
+    """Wait until the replicas have taken this node's volumes. `is_closed` blocks, and tells that a switch has begun."""
+    begin = Wait(HANDOVER_SECONDS)
     try:
-        async with asyncio.timeout(HANDOVER_SECONDS):
-            await Wait(math.inf, maintenance.POLL_SECONDS).last_obstacle(has_volumes)
+        async with asyncio.timeout(SENDING_SECONDS):
+            while True:
+                async with asyncio.timeout(HANDOVER_SECONDS):
+                    stored = await get_or_none(client, CONFIG_MAPS, replicas.NAME, replicas.NAMESPACE)
+                records = replicas.records_in(stored).items()
+                if not (volumes := [name for name, record in records if record.node == node_name and record.replica]):
+                    return
+                if begin.is_over and not await asyncio.to_thread(any, map(is_closed, volumes)):
+                    raise TimeoutError
+                await asyncio.sleep(maintenance.POLL_SECONDS)
     except (ApiError, TimeoutError, ValueError) as error:
         log.warning("replicated volumes may stay on this node: %s", str(error) or "no replica has taken them")
 

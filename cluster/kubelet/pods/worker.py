@@ -16,6 +16,7 @@ from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.containers.probes import PodProbes
 from cluster.kubelet.containers.start import FENCED_SECONDS, ContainerStart, StartFailed
 from cluster.kubelet.containers.stop import stop_all, stop_container
+from cluster.kubelet.pods import last_writes
 from cluster.kubelet.pods.accessors import (
     crash_key,
     find_container,
@@ -73,7 +74,7 @@ class PodWorker:
         self._admit = None if (pod.get("status") or {}).get("startTime") else admit  # admitted before a restart
         self._is_refused = False
         self._restarting_all = False
-        self._ended = False
+        self._ended, self._ended_at = False, 0.0
         self._wake, self._state_changed = asyncio.Event(), asyncio.Event()
         self._ending = asyncio.Event()
         self._grace = GracePeriod()
@@ -576,10 +577,13 @@ class PodWorker:
                     self.node.statuses.put(self.pod, self.last_status)
             await self.node.volumes.tear_down(self.uid)
             await asyncio.to_thread(self.node.cgroups.remove, self.pod)
-            self._ended = True
+            self._ended, self._ended_at = True, monotonic()
             self.node.on_resources_freed()
         if not self.removed and not is_being_deleted(self.pod):
             return None  # finished; its logs are kept until the Pod is deleted
+        client = None if self.removed or is_static(self.pod) else self.node.client
+        if client is not None and await last_writes.must_stay(client, self.pod, monotonic() - self._ended_at):
+            return last_writes.POLL_SECONDS
         await clean_up_pod(self.node, self.pod, self._view)
         if not self.removed and not is_static(self.pod):
             await confirm_deletion(self.node, self.pod, self.last_status)

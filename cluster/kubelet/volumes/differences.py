@@ -7,6 +7,8 @@ from cluster.api.storage.expected_volumes import SETTLE_SECONDS, Expect, Expecte
 from cluster.api.storage.volume_problems import Reason, VolumeProblem
 from cluster.wording import pluralize
 
+_ONLY_REPLICA = "no Pod can mount a replica, so use the directory with this name on the other node"
+
 
 @dataclass(frozen=True, slots=True)
 class Survey:
@@ -27,6 +29,8 @@ class Survey:
     """Why the disk cannot be written to."""
     failing: Mapping[str, str] = field(default_factory=dict)
     """The same for the volumes in the Btrfs image."""
+    replicas: frozenset[str] = frozenset()
+    """The directories that have only copies of another node's volume."""
 
 
 def disk_fault(survey: Survey, expected: ExpectedVolumes) -> VolumeProblem | None:
@@ -68,10 +72,10 @@ def _absent(survey: Survey, expected: ExpectedVolumes) -> Iterator[VolumeProblem
         if name in survey.hidden and name not in survey.present:
             cause = f"its files are below the disk that was mounted at {survey.hidden[name]} after they were created"
             yield VolumeProblem(Reason.VOLUME_HIDDEN, cause, name, is_needed)
+        elif name in survey.failing:  # also for a replica, so that the node gets no other
+            yield VolumeProblem(Reason.DISK_FAILING, f"its Btrfs image {survey.failing[name]}", name, is_needed)
         elif volume.expect is Expect.OPTIONAL and not (volume.claim and name in survey.incomplete):
             continue
-        elif name in survey.failing:
-            yield VolumeProblem(Reason.DISK_FAILING, f"its Btrfs image {survey.failing[name]}", name, is_needed)
         elif name not in survey.present or name in survey.incomplete:
             path = survey.incomplete.get(name, f"{survey.root}/{name}")
             yield VolumeProblem(Reason.VOLUME_MISSING, f"{path} does not exist", name, is_needed)
@@ -81,7 +85,10 @@ def _unknown(survey: Survey, expected: ExpectedVolumes, as_of: float) -> Iterato
     for name, changed in survey.present.items():
         if (volume := expected.get(name)) is None:
             if changed <= as_of - SETTLE_SECONDS:
-                yield VolumeProblem(Reason.VOLUME_UNKNOWN, f"its files are in {survey.root}, but not in the API", name)
+                cause = f"its files are in {survey.root}, but not in the API"
+                if name in survey.replicas:
+                    cause = f"its replica is in {survey.root}, but not in the API; {_ONLY_REPLICA}"
+                yield VolumeProblem(Reason.VOLUME_UNKNOWN, cause, name)
         elif volume.expect is Expect.ELSEWHERE:
             cause = f"its files are in {survey.root}, but the API expects them on {volume.host}"
             yield VolumeProblem(Reason.VOLUME_UNKNOWN, f"{cause}; the disk may be that of the other host", name)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cluster.api.storage.classes import LOCAL_REMOVED
+from cluster.api.storage.local_volumes import Role
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.differences import Survey
 from cluster.kubelet.volumes.local_copies import RESERVATIONS
@@ -43,7 +44,15 @@ def survey(root: Path, store: Store) -> Survey:
         unmounted,
         failure,
         dict.fromkeys(in_btrfs, pool_failure) if pool_failure else {},
+        frozenset(name for name in subvolumes if has_role(store, Role.REPLICA, name)),
     )
+
+
+def has_role(store: Store, role: Role, volume: str) -> bool:
+    try:
+        return store.role(volume)[0] is role
+    except (VolumeError, OSError):  # it was deleted meanwhile, or the disk is failing, which the survey reports
+        return False
 
 
 def _entries(directory: Path) -> set[str]:

@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.data.kinds import SCHEDULES
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.objects import Key, Object
 from cluster.problems import Problem
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -52,26 +53,6 @@ class Result(StrEnum):
     CANCELED = "Canceled"
     FAILED = "Failed"
     ROLLED_BACK = "RolledBack"
-
-
-class Safeguard(StrEnum):
-    """What a person can waive in a Restore or a Declare. `spec.force` waives all."""
-
-    FENCING = "Fencing"
-    """The application starts only when it has stopped in the cluster that had the data."""
-    LOSS_LIMIT = "LossLimit"
-    """It starts neither from data that is older than the policy allows, nor while newer data may yet become usable."""
-    LAST_WRITES = "LastWrites"
-    """A cluster that can be reached stops it and hands over its last writes."""
-    ALL_CLAIMS = "AllClaims"
-    """The backup or the copy has every claim that it needs."""
-    STANDBY_CHECKS = "StandbyChecks"
-    """The target has what it needs to start."""
-
-    @property
-    def option(self) -> str:
-        """The value of `--waive`."""
-        return self.name.lower().replace("_", "-")
 
 
 class DeletionRef(Stored, frozen=True):

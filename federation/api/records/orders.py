@@ -1,6 +1,7 @@
 """What an unfinished DataOperation asks of the controller of its application, in its `status.order`. Pure."""
 
-from federation.api.records.state import Proof, ReportedBackup, Restore, Restored
+from cluster.data.safeguards import Proof
+from federation.api.records.state import ReportedBackup, Restore, Restored
 from federation.api.stored import Stored
 
 EVERYWHERE = "*"

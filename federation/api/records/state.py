@@ -4,6 +4,7 @@ from enum import StrEnum
 
 import msgspec
 
+from cluster.data.safeguards import Proof
 from cluster.problems import Problem
 from federation.api.stored import Stored
 
@@ -354,25 +355,6 @@ class Group(Stored, frozen=True):
     """Those that its policy names."""
     others: dict[str, str] = msgspec.field(default_factory=dict)
     """The BackupSchedule of each other namespace that really belongs to the group."""
-
-
-class Proof(StrEnum):
-    """Why the application could start on other claims without writing to two copies."""
-
-    NOT_RECORDED = ""
-    """An earlier release has made the switch."""
-    NO_WRITER = "NoWriter"
-    """No cluster had the data, or the application has stayed on its claims."""
-    STOPPED = "Stopped"
-    """It was seen to stop in the cluster that had the data."""
-    LEASE_ENDED = "LeaseEnded"
-    WAIVED = "Waived"
-    """A person has accepted the risk: in the operation, or with a policy that has no fencing."""
-
-    @property
-    def may_leave_writes(self) -> bool:
-        """Whether the application may have written after the federation last read its claims."""
-        return self in (Proof.LEASE_ENDED, Proof.WAIVED)
 
 
 class DataState(Stored, frozen=True):

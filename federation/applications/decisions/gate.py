@@ -3,8 +3,9 @@
 from collections.abc import Iterable, Sequence
 from enum import Enum
 
+from cluster.data.safeguards import Proof
 from federation.api.records.operation import Operation, Stage, Type
-from federation.api.records.state import DataState, Proof
+from federation.api.records.state import DataState
 from federation.applications.decisions.evidence import Evidence
 from federation.applications.decisions.heartbeats import Silence
 

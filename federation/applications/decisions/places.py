@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Safeguard
 from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Safeguard
 from federation.api.records.reasons import Reason
 from federation.api.records.state import DataState, Kind, Place, Replica, ReportedBackup, Standby
 from federation.applications.decisions.availability import NOTICE

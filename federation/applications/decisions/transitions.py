@@ -12,11 +12,12 @@ from collections.abc import Collection, Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Proof
 from cluster.machinery.timestamps import format_time, parse_time
 from federation.api.records.operation import Operation, Result, Type
 from federation.api.records.orders import Order, Switch
 from federation.api.records.requests import without_requests
-from federation.api.records.state import DataState, Line, LockOwner, Proof, ReportedBackup, Restored, Unmerged
+from federation.api.records.state import DataState, Line, LockOwner, ReportedBackup, Restored, Unmerged
 from federation.applications.decisions.availability import with_inventory
 from federation.applications.decisions.deleted_claims import (
     was_spawned,

@@ -12,9 +12,10 @@ from msgspec.structs import replace
 from cluster.data.backups.history.continuity import Break
 from cluster.data.backups.schedules import COMPLETE, failure_of
 from cluster.data.kinds import EXCLUDE
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Safeguard, Type
+from federation.api.records.operation import Type
 from federation.api.records.reasons import Reason, importance
 from federation.api.records.state import DataState, Place
 from federation.applications.decisions.availability import describe_node, node_hold

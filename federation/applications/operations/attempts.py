@@ -4,9 +4,9 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.timestamps import format_time
 from cluster.problems import Problem
-from federation.api.records.operation import Safeguard
 from federation.api.records.reasons import Reason
 from federation.api.records.state import ReportedBackup, Restore, RestoreReport
 from federation.applications.decisions.deleted_claims import may_bring_back

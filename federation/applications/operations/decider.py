@@ -6,12 +6,13 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Proof, Safeguard
 from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Operation, Safeguard, Type
+from federation.api.records.operation import Operation, Type
 from federation.api.records.reasons import Reason
-from federation.api.records.state import DataState, Kind, Place, Proof, ReportedBackup, Restored
+from federation.api.records.state import DataState, Kind, Place, ReportedBackup, Restored
 from federation.applications.decisions.availability import had_pods, needs_failover, node_hold, why_cannot_stop
 from federation.applications.decisions.deleted_claims import may_bring_back
 from federation.applications.decisions.gate import Replacement, why_not_restore, why_not_switch

@@ -2,9 +2,10 @@
 
 from typing import NamedTuple
 
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Operation, Safeguard, Stage, Type
+from federation.api.records.operation import Operation, Stage, Type
 from federation.api.records.reasons import Reason
 from federation.api.records.state import DataState, Place
 from federation.applications.decisions.availability import PROBE_TIME, describe_node

@@ -9,10 +9,11 @@ import asyncio
 import logging
 
 from cluster.clock import monotonic, utc_now
+from cluster.data.safeguards import Safeguard
 from cluster.data.standbys.record import StandbyCopy
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
-from federation.api.records.operation import Safeguard, Type
+from federation.api.records.operation import Type
 from federation.api.records.state import Kind, Place, ReportedBackup
 from federation.api.refs import Ref
 from federation.applications.decisions.deleted_claims import reinstalled_claims

@@ -4,9 +4,9 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Safeguard
 from federation.api.records.reasons import Reason
 from federation.api.records.state import ReportedBackup, Restored, RestoreReport
 from federation.applications.decisions.places import age_at

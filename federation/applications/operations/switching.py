@@ -9,11 +9,11 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Proof
 from cluster.machinery.objects import Key
 from cluster.waiting import Wait
 from federation.api.records.operation import Operation, Status
 from federation.api.records.orders import Switch
-from federation.api.records.state import Proof
 from federation.applications.operations.context import POLL_SECONDS, Context
 
 FENCE_SECONDS = 20.0

@@ -8,8 +8,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Safeguard
 from federation.api.records.move_request import ROLLBACK_LEAVING_DATA
-from federation.api.records.operation import Safeguard, Stage, Type
+from federation.api.records.operation import Stage, Type
 from federation.applications.operations.table import DONE, TABLE, Event, Outcome, advanced
 from tests.federations.small_worlds.clock import text_of
 from tests.federations.small_worlds.federation import Federation

@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import NamedTuple
 from unittest import mock
 
+from cluster.data.safeguards import Proof
 from federation.api.records.operation import Type
-from federation.api.records.state import Proof
 from federation.applications.controller import prediction
 from federation.applications.decisions import gate
 from federation.applications.fencing import withdrawal

@@ -1,9 +1,9 @@
 """The stages of a move that stop, start or switch the application, after the product's operations/moves/steps.py."""
 
+from cluster.data.safeguards import Proof
 from federation.api.records.move_request import ROLLBACK_LEAVING_DATA
 from federation.api.records.operation import Stage
 from federation.api.records.orders import EVERYWHERE, Stop, Switch
-from federation.api.records.state import Proof
 from federation.applications.decisions import gate
 from federation.applications.operations.table import DONE, Event, Outcome
 from federation.placement.waits import SLOW_MEMBER_SECONDS

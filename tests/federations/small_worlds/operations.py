@@ -9,9 +9,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.timestamps import parse_time
 from cluster.problems import Problem
-from federation.api.records.operation import Operation, Safeguard, Stage
+from federation.api.records.operation import Operation, Stage
 from federation.api.records.orders import Switch
 from federation.api.records.reasons import Reason
 from federation.api.records.state import Kind, Line, Place, Restore, Restored, RestoreReport

@@ -4,7 +4,8 @@ import re
 from collections.abc import Iterator
 from functools import cached_property
 
-from federation.api.records.operation import Safeguard, Type
+from cluster.data.safeguards import Safeguard
+from federation.api.records.operation import Type
 from federation.applications.status.summary import PROTECTED, holds_at, verdict_on
 from tests.federations.small_worlds.clock import TICK, time_of
 from tests.federations.small_worlds.events import Happening, happenings, run_operations

@@ -155,6 +155,18 @@ async def test_a_read_only_disk_offers_nothing(host):
     await host.assert_takes_nothing()
 
 
+async def test_a_replica_is_told_from_a_volume_and_reports_a_failing_image(host):
+    await host.make("pvc-a", as_btrfs=True)
+    await host.volumes.make_replica("pvc-copy", 16 * MIB)
+    await host.expect()
+    host.problems()
+    assert {each.volume for each in host.volumes.inventory.problems() if "its replica" in each.message} == {"pvc-copy"}
+
+    await host.expect(a=ExpectedVolume(Expect.OPTIONAL), copy=ExpectedVolume(Expect.OPTIONAL))
+    await asyncio.to_thread(subprocess.run, ["mount", "-o", "remount,ro", Pool(host.root).path], check=True)
+    assert (Reason.DISK_FAILING, "pvc-copy") in host.problems()
+
+
 async def test_differences_are_found_in_both_directions(host, monkeypatch):
     await host.make("pvc-a", "pvc-gone", "pvc-unknown")
     await host.make("pvc-b", "pvc-subvolume", as_btrfs=True)

@@ -4,13 +4,15 @@ import datetime as dt
 
 import pytest
 
-from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, Outcome, Reason, Record, Term
+from cluster.api.storage.replicas import GIVE_UP_NODE, MISSING_WRITES, WAIVE, Outcome, Reason, Record, Term
 from cluster.controller_manager.replicas.objects import corrections_for, next_condition
+from cluster.data.leases.promise_times import ACROSS_RESTARTS
 from cluster.data.replicas.condition import COPY, FILES, IMAGES
 from cluster.data.replicas.decision import Action, Decision, decide
-from cluster.data.replicas.facts import Facts, NodeFacts, Peers
+from cluster.data.replicas.facts import Facts, Holding, NodeFacts, Peers
 from cluster.data.replicas.groups import Group, Member
 from cluster.data.replicas.loss_notes import is_stated, loss_of, next_note
+from cluster.data.safeguards import Proof
 from cluster.maintenance.replica_rules import ReplicatedClaim
 from cluster.node_autoscaler.local_data import replicated_loss
 from provisioner.operations.node_replicas import changes_on
@@ -23,12 +25,13 @@ BARE_POD = {**POD, "metadata": {"name": "db", "uid": "1"}}
 DOWN = {"has_answered": False, "unanswered": 60.0}
 
 
-def decided(record=REPLICATED, *, pods=(POD,), age=5, is_requested=False, nodes=None, **changes) -> Decision:
+def decided(record=REPLICATED, *, pods=(POD,), age=5, is_requested=False, waive="", nodes=None, **changes) -> Decision:
     """Return the decision once the record no longer changes. `nodes` has what is special about each one."""
     special = {"a": {}, "b": {}, "c": {}} | (nodes or {})
     special["a"] = {"enforced": {"t": ""}} | special["a"]
     known = {name: NodeFacts(name=name, **own) for name, own in special.items()}
-    claim = {"metadata": {"namespace": "shop", "name": "data", "annotations": {GIVE_UP_NODE: "a" * is_requested}}}
+    annotations = {GIVE_UP_NODE: "a" * is_requested, WAIVE: waive}
+    claim = {"metadata": {"namespace": "shop", "name": "data", "annotations": annotations}}
     changes = {"obstacle": lambda _: "", "complete_until": NOW - dt.timedelta(seconds=age)} | changes
     facts = Facts(now=NOW, node=known.__getitem__, nodes=lambda: list(known.values()), new_term="new", **changes)
     while (decision := decide(Group((Member("v", record, {}, claim, pods),)), facts)).records["v"] != record:
@@ -45,6 +48,7 @@ def decided(record=REPLICATED, *, pods=(POD,), age=5, is_requested=False, nodes=
         (NEW, {"obstacle": lambda node: "it is tainted" * (node == "b")}, "c"),
         (NEW, {"obstacle": lambda _: "it is tainted"}, "b"),
         (REPLICATED, {"load": {"b": 9}}, "b"),
+        (REPLICATED, {"nodes": {"b": {"disk_failure": "it is read-only"}}}, "c"),
         (REPLICATED, {"nodes": {"a": {"zone": "x"}, "b": {"zone": "x"}, "c": {"zone": "y"}}}, "c"),
         (REPLICATED, {"nodes": {"b": DOWN | {"unusable": 89}}}, ""),
         (REPLICATED, {"nodes": {"b": DOWN | {"unusable": 90}}}, "c"),
@@ -115,7 +119,10 @@ def test_how_long_a_promotion_waits(situation, seconds):
 def test_some_promotions_need_a_person(situation):
     waiting = silent_for(86400, **situation)
     assert waiting.action is Action.WAIT
-    assert f"kubectl annotate pvc -n shop data {GIVE_UP_NODE}=a" in waiting.condition[1]
+    assert f"`kubectl annotate --overwrite pvc -n shop data {WAIVE}=a:loss-limit`" in waiting.condition[1]
+    assert silent_for(86400, **situation, waive="a:loss-limit").proof is Proof.LEASE_ENDED
+    for other in ("b:loss-limit", "a:fencing", "a:loss-limit,typo"):
+        assert silent_for(86400, **situation, waive=other).action is Action.WAIT
     assert silent_for(86400, **situation, is_requested=True).action is Action.PROMOTE
 
 
@@ -126,8 +133,44 @@ def test_a_node_that_renews_through_the_api_keeps_its_volumes():
 def test_a_node_without_an_enforced_lease_must_be_declared_off():
     waiting = silent_for(60, node={"enforced": {}}, is_requested=True)
     assert waiting.action is Action.WAIT
-    assert "kubectl taint node a" in waiting.condition[1]
+    assert "switch off node a, and then run" in waiting.condition[1]
+    assert f"{WAIVE}=a:fencing`" in waiting.condition[1]
+    assert silent_for(60, node={"enforced": {}}, waive="a:fencing").proof is Proof.WAIVED
     assert silent_for(60, node={"enforced": {}, "is_out_of_service": True}).action is Action.PROMOTE
+
+
+def test_fencing_cannot_be_waived_for_a_node_that_responds():
+    decision = decided(nodes={"a": {"enforced": {}, "disk_failure": "it is read-only"}}, waive="a:fencing,loss-limit")
+    assert (decision.action, decision.condition[0]) == (Action.COPY, Reason.WAITING_FOR_NODE)
+
+
+@pytest.mark.parametrize(("answered", "mark_age", "is_lost"), [(23, 23, True), (22, 99, False), (99, 22, False)])
+def test_a_node_that_answers_is_lost_once_it_has_left_the_api_unused_for_a_whole_lease(answered, mark_age, is_lost):
+    nodes = {"a": {"answered": answered, "mark_age": mark_age}, "b": {"silences": {"t": 99}}}
+    assert (decided(nodes=nodes).action is Action.PROMOTE) is is_lost
+
+
+@pytest.mark.parametrize(
+    ("promised", "renewed", "is_promoted"),
+    [(7200, 9000, True), (600, 9000, False), (7200, 600, False), (0, 9000, False)],
+)
+def test_only_the_time_in_which_the_node_had_a_lease_counts_as_lost(promised, renewed, is_promoted):
+    nodes = {"a": DOWN | {"renewal_age": renewed}, "b": {"silences": {"t": 30, f"t{ACROSS_RESTARTS}": promised}}}
+    assert (decided(nodes=nodes, age=7220).action is Action.PROMOTE) is is_promoted
+
+
+def test_a_cordoned_replica_is_promoted_if_another_node_can_run_the_pods():
+    cordoned = {"is_cordoned": True}
+    assert decided(nodes={"a": DOWN, "b": cordoned}).action is Action.PROMOTE
+    assert "`kubectl uncordon b`" in decided(nodes={"a": DOWN, "b": cordoned, "c": cordoned}).condition[1]
+
+
+def test_older_files_never_take_the_place_of_a_replica_that_is_only_down():
+    record, holdings = Record(node="a", replica="b", others=("b", "c"), terms=(TERM,)), {"c": Holding(NOW)}
+    situation = {"holdings": holdings, "waive": "a:fencing,loss-limit"}
+    assert decided(record, nodes={"a": DOWN, "b": DOWN}, **situation).action is Action.WAIT
+    decision = decided(record, nodes={"a": DOWN, "b": DOWN | {"exists": False}}, **situation)
+    assert (decision.target, decision.proof) == ("c", Proof.WAIVED)
 
 
 def test_a_taint_counts_only_once_the_node_has_been_asked():
@@ -138,7 +181,8 @@ def test_a_taint_counts_only_once_the_node_has_been_asked():
 def test_a_node_without_its_files_waits_for_a_person_and_hands_nothing_over():
     decision = decided(errors={FILES: "node a lacks the files"}, pods=[], nodes={"a": {"is_cordoned": True}})
     assert (decision.action, decision.condition[0]) == (Action.COPY, Reason.WAITING_FOR_NODE)
-    assert f"{GIVE_UP_NODE}=a" in decision.condition[1]
+    assert f"{WAIVE}=a:loss-limit,last-writes`" in decision.condition[1]
+    assert decided(errors={FILES: "node a lacks the files"}, waive="a:loss-limit,last-writes").action is Action.PROMOTE
 
 
 @pytest.mark.parametrize(
@@ -155,7 +199,7 @@ def test_the_note_about_missing_writes_can_be_removed_once_their_node_has_left(e
         obstacle=lambda _: "",
         stated=[term.name] * was_stated,
     )
-    changes = corrections_for(group, facts, rejects_request=False).annotations
+    changes = corrections_for(group, facts, Decision(records={})).annotations
     assert [name for _, name, _ in changes] == [MISSING_WRITES] * is_written
 
 

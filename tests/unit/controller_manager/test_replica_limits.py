@@ -99,7 +99,7 @@ def test_claims_that_a_pod_has_joined_on_a_dead_node_continue_with_pods_of_their
         remove(cluster, "both")
         deploy(cluster, "b", "b")
         if needs_taint:
-            await cluster.until(lambda: all(OUT_OF_SERVICE in survival_of(each).message for each in cluster.claims()))
+            await cluster.until(lambda: all(":fencing`" in survival_of(each).message for each in cluster.claims()))
             cluster.plane.taint(WORKER, OUT_OF_SERVICE, "NoExecute")
         await cluster.until(lambda: survivors(cluster) == {"a", "b"})
 

@@ -8,21 +8,13 @@ from msgspec.structs import replace
 
 from cluster.data.applications.contents import Contents, Files, contents_of, contents_patch
 from cluster.data.kinds import LOST
+from cluster.data.safeguards import Proof, Safeguard
 from cluster.machinery.objects import Key
 from cluster.problems import Problem
-from federation.api.records.operation import Operation, Result, Safeguard, Spec, Stage, Status, Type
+from federation.api.records.operation import Operation, Result, Spec, Stage, Status, Type
 from federation.api.records.orders import Order, Switch
 from federation.api.records.requests import DATA_IN, RESTORE_IN
-from federation.api.records.state import (
-    DataState,
-    Line,
-    LockOwner,
-    Place,
-    Proof,
-    ReportedBackup,
-    RestoreReport,
-    Unmerged,
-)
+from federation.api.records.state import DataState, Line, LockOwner, Place, ReportedBackup, RestoreReport, Unmerged
 from federation.applications.controller.decision import decide
 from federation.applications.controller.prediction import predict
 from federation.applications.decisions.evidence import Evidence

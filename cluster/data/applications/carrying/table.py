@@ -278,7 +278,7 @@ FIELDS = (
     *(Field(ANY, _annotation(key), "about one cluster's files and restores", ELSEWHERE)
       for key in CLAIM_RECORDS if key != REPLACED_CLASS),
     *(Field(_CLAIM, _annotation(key), "about the nodes of one cluster's replicated volume", ELSEWHERE)
-      for key in (replicas.GIVE_UP_NODE, replicas.MISSING_WRITES)),
+      for key in (replicas.WAIVE, replicas.GIVE_UP_NODE, replicas.DISCARD_WRITES, replicas.MISSING_WRITES)),
     Field(_CLAIM, _annotation(REPLACED_CLASS), "it explains the class of a converted claim and its COPY", TEMPLATE),
     *(Field(("PersistentVolume",), ("spec", "claimRef", name), "differs for the claim in each cluster", ELSEWHERE)
       for name in ("uid", "resourceVersion")),

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterable, Sequence
 
 from cluster.data.kinds import SCHEDULES
+from cluster.data.safeguards import Proof
 from federation.api.records.orders import Stop, Switch
-from federation.api.records.state import Proof
 from federation.api.refs import Ref
 from federation.applications.operations.moves.policies import Move, Mover, PolicyChange, refs_of, subject_of
 from federation.applications.operations.moves.state import MoveState

@@ -1,9 +1,9 @@
 """Fences the target of a move, so that a rollback leaves one writer even if the target cannot be seen to stop."""
 
 from cluster.data.leases.timers import STANDARD
+from cluster.data.safeguards import Proof
 from cluster.data.waiting import wait_until
 from cluster.machinery.objects import Key
-from federation.api.records.state import Proof
 from federation.applications.decisions.evidence import Evidence
 from federation.applications.decisions.gate import Replacement, proof_of_rollback, why_not_switch
 from federation.applications.operations.moves.state import MoveState

@@ -11,8 +11,8 @@ from cluster.data.backups.backup import BackupRequest, back_up
 from cluster.data.backups.history.lines import Consistency
 from cluster.data.kinds import SCHEDULES
 from cluster.data.repositories.repository import declared_repository
+from cluster.data.safeguards import Safeguard
 from cluster.machinery.objects import name_of
-from federation.api.records.operation import Safeguard
 from federation.api.records.requests import DATA_IN, RESTORE_IN
 from federation.api.resources import CLUSTERS, KIND_RULES
 from federation.host.retained import choose_all, delete_retained, list_retained

@@ -1,0 +1,67 @@
+"""PostgreSQL on the class `replicated` continues when its node answers but cannot write, or is switched off early."""
+
+import time
+
+import pytest
+
+from cluster.api.storage.replicas import MISSING_WRITES
+from cluster.machinery.objects import annotations_of
+from cluster.settings import LOCAL_VOLUMES_DIR
+from tests.machines.conftest import operator  # noqa: F401
+from tests.soak.replicated_database import wait_for
+from tests.soak.test_replicated_volumes import cluster, db, report_gap, require_only_stated_loss  # noqa: F401
+
+pytestmark = pytest.mark.timeout(3600)
+NFT = "PATH=$PATH:/opt/hanse/current/bin; nft"
+
+
+def test_a_node_can_be_switched_off_as_soon_as_its_drain_returns(db, cluster):  # noqa: F811
+    before = db.wait_replicated()
+    with db.writing() as commits:
+        db.kubectl("exec", "db-0", "--", "psql", "-c", "CREATE TABLE late AS SELECT generate_series(1, 2000000)")
+        db.kubectl("drain", before.node, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=app=db")
+        assert db.record.node == before.replica
+        cluster.power("kill", before.node)
+        wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")
+    report_gap(commits)
+    assert (db.missing(commits), annotations_of(db.claim).get(MISSING_WRITES)) == ([], None)
+    cluster.power("start", before.node)
+    db.kubectl("uncordon", before.node)
+
+
+def test_a_node_that_answers_without_a_lease_hands_over_its_last_writes(db, cluster):  # noqa: F811
+    before = db.wait_replicated()
+    rule = "type filter hook output priority 0; tcp dport { 6443, 10250 } oifname != lo drop"
+    with db.writing() as commits:
+        script = f"table inet cut {{\nchain out {{ {rule}; }}\n}}"
+        cluster.site.on_hosts(f"echo '{script}' | ({NFT} -f -)", only=before.node)
+        wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")
+    report_gap(commits)
+    cluster.site.on_hosts(f"{NFT} delete table inet cut", only=before.node)
+    assert db.missing(commits) == []
+
+
+def test_a_read_only_disk_is_a_loss(db, cluster):  # noqa: F811
+    before = db.wait_replicated()
+    # Btrfs refuses `remount,ro` while files are open for writing, so this is done after a crash of the server.
+    kill = "kill -9 $(cat $(find /sys/fs/cgroup -path '*pod%s*' -name cgroup.procs))"
+    uid = cluster.get("pod", "db-0", "-n", db.namespace)["metadata"]["uid"].replace("-", "?")
+    remount = f"{kill % uid}; mount -o remount,ro {LOCAL_VOLUMES_DIR}/.btrfs"
+    with db.writing() as commits:
+        cluster.site.on_hosts(f"for _ in $(seq 100); do {remount} && exit; sleep 0.1; done; exit 1", only=before.node)
+        wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")
+    report_gap(commits)
+    require_only_stated_loss(db, commits)
+    wait_for(lambda: db.record.replica not in ("", before.node), "another node has the replica")
+    for verb in ("kill", "start"):
+        cluster.power(verb, before.node)
+
+
+def test_an_outage_of_all_hosts_is_not_lost_data(db, cluster):  # noqa: F811
+    before = db.wait_replicated()
+    for node in cluster.site.addresses:
+        cluster.power("kill", node)
+    time.sleep(90)
+    for node in cluster.site.addresses.keys() - {before.node}:
+        cluster.power("start", node)
+    wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")
