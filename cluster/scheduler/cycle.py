@@ -161,6 +161,8 @@ class Cycle:
         if failure.reason or not failure.node_count:
             return Cause("UnboundClaim" if "VolumeBinding" in failure.plugins else "Unschedulable")
         equivalence, veto = self._class_of(pod), self._veto_of(pod)
+        if pod.shape.only_nodes is not None:
+            equivalence.choose(veto)  # an uncached class must evaluate the Nodes again
         reach = self._volumes.reach(pod) if veto is not None and self._volumes is not None else lambda _: True
         return obstacle_among(pod, self._state.ready.values(), reach, lambda node: equivalence.what_if(pod, node, veto))
 

@@ -29,6 +29,7 @@ _GROUPS = {
     "cluster/controller_manager/": (
         "quick-histories properties node-comparison services controller-interruptions host-faults postgresql memory"
     ),
+    "cluster/controller_manager/problems/workloads/": "outage-histories",
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
     "cluster/data/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
@@ -51,7 +52,7 @@ _GROUPS = {
     "cluster/notifications/": "quick-histories services",
     "cluster/pki/": "certificates runbooks power-cuts-of-hosts-renewal",
     "cluster/process/": "quick-apiserver quick-node services",
-    "cluster/scheduler/": "properties node-comparison scale",
+    "cluster/scheduler/": "properties node-comparison scale outage-histories",
     "cluster/shares/": "fair-shares",
     "cluster/single_process/": "quick-apiserver services",
     "cluster/snapshots/": "maintenance offsite single-master",

@@ -336,6 +336,7 @@ POOL = {
     "replicated-losses": _soak(12, "replica_losses", on_hosts=True),
     "replicated-window": _soak(25, "replicated_window", on_hosts=True),
     "replicated-member": _soak(12, "replicated_member", on_hosts=True),
+    "outage-histories": _soak(12, "outage_histories"),
     "replicated-histories": _soak(10, "replica_faults"),
     "replicated-commands": _soak(4, "replicated_operator_histories", "replicated_failovers"),
     "postgresql": _soak(8, "postgresql"),

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cluster.api.pod_security import ENFORCE
 from cluster.machinery.objects import Object
 from tests.outages.applications import CLAIM_SPEC, KINDS, ROLLING, SCALING, Application, pod_spec, probe
+from tests.outages.cluster import WORKERS
 from tests.outages.nodes import CPUS
 
 Step = Callable[[Application], Awaitable[object]]
@@ -62,6 +63,8 @@ async def _add_a_client_and_its_database(app: Application) -> None:
         await each.install(pod_spec(each.name))
     for each in both:
         await each.wait_whole()
+    for each in both:  # a fault would hit them too
+        await each.delete(KINDS[each.kind], each.name)
 
 
 _AVOIDS_ITSELF = {
@@ -121,6 +124,12 @@ async def _crowd(app: Application) -> None:
     await app.scale(max(app.replicas, 2))
 
 
+async def _share_a_port(app: Application) -> None:
+    port = 8000 + int(app.namespace.rpartition("-")[2])
+    await app.update(pod_spec(container={"ports": [{"name": "http", "containerPort": 80, "hostPort": port}]}))
+    await app.scale(len(WORKERS) + 1)
+
+
 def _mounting(**source: Object) -> Step:
     return updating(volumes=[{"name": "files", **source}])
 
@@ -171,6 +180,7 @@ FAULTS: dict[str, Fault] = {
     "wrong selector": Fault("NodeSelector", updating(nodeSelector={"disk": "ssd"}), kinds=(*SCALING, "Pod")),
     "on the master": Fault("Taint", updating(nodeSelector={"kubernetes.io/hostname": "master"}), kinds=_REPLICATED),
     "anti-affinity": Fault("AntiAffinity", _crowd, in_turn(updating("repaired"), Application.delete_pods), SCALING),
+    "host port": Fault("HostPort", _share_a_port, kinds=SCALING),
     "scheduling gate": Fault(
         "SchedulingGate", updating(schedulingGates=[{"name": "example.com/queue"}]), unnoticed=300
     ),

@@ -177,7 +177,7 @@ def _not_ready(container: Container, unready_since: float) -> Fault:
         is_in_template=True,
     )
     if kind == "readiness" and unready_since > began + 5:  # it has been ready in this run
-        return replace(fault, since=unready_since)
+        return replace(fault, since=unready_since, caused_by=container.about)  # its node may have paused it
     serving = max(_allowance(spec.get("readinessProbe")), _allowance(spec.get("livenessProbe")))
     return replace(fault, since=began, patience=max(BOOTING_SECONDS, _allowance(spec.get("startupProbe")) + serving))
 

@@ -86,10 +86,13 @@ def _last_run(observed: Observed, cron_job: Object, jobs: Sequence[Object]) -> I
     failed = max((job for job in jobs if outcome(job) == "Failed"), key=created_at, default=None)
     fault = _failure(observed, failed) if failed else None
     if fault is None or fault.since < succeeded:
-        # A Job that is deleted as soon as it ends may have succeeded without the controller having seen it.
-        is_seen = cron_job["spec"]["jobTemplate"]["spec"].get("ttlSecondsAfterFinished") != 0
-        has_ended = not status.get("active") or (FAILED, str(about), "") in observed.shown
-        if not (is_seen and has_ended and seconds_of(status.get("lastScheduleTime")) > succeeded):
+        # A Job with no time to live may have succeeded without the controller having seen it.
+        spec = cron_job["spec"]
+        is_removed = spec.get("failedJobsHistoryLimit") == 0 or spec["jobTemplate"]["spec"].get(
+            "ttlSecondsAfterFinished"
+        )
+        has_failed = (is_removed and not status.get("active")) or (FAILED, str(about), "") in observed.shown
+        if not has_failed or seconds_of(status.get("lastScheduleTime")) <= succeeded:
             return
         remedy = "To keep the log of a failed run, raise failedJobsHistoryLimit and ttlSecondsAfterFinished."
         fault = Fault("JobDeleted", "Its Job no longer exists.", remedy, kubectl("describe", about))
