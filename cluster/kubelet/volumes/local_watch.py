@@ -212,7 +212,8 @@ def _is_over(used: int, size: int) -> bool:
 def _problem(name: str, used: int, size: int, *, is_enforced: bool, is_full: bool) -> VolumeProblem | None:
     text = f"it uses {in_units(used)} of its {in_units(size)}"
     is_over = _is_over(used, size)
-    reason = Reason.OVER_SIZE if is_over else Reason.VOLUME_FILLING_UP
+    # Btrfs lets a writer exceed its quota a little, and the volume is then only full.
+    reason = Reason.OVER_SIZE if is_over and not is_full else Reason.VOLUME_FILLING_UP
     if is_full:
         cause = "" if used >= size * NEARLY_FULL else ", and metadata and overwritten data take the rest"
         return VolumeProblem(reason, f"{text}{cause}, so writes to it fail", name, is_critical=True, used=used)
