@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import threading
+import time
 
 from aiohttp import web
 
@@ -16,11 +17,14 @@ class Listener:
         self.attempts = 0
         self.accepted = []
         """The path and the JSON body of each request."""
+        self.arrivals = []
+        """The `time.monotonic` of each accepted request."""
 
     async def handle(self, request):
         body = await request.read()
         self.attempts += 1
         if self.status == 200:
+            self.arrivals.append(time.monotonic())
             self.accepted.append((request.path, json.loads(body or "null")))
         return web.Response(status=self.status, text=self.text)
 

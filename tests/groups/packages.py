@@ -12,6 +12,7 @@ _FEDERATION = "quick-federation federation simulated-federations"
 _LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
 _OPERATIONS = "quick-provisioner quick-histories operator-histories"
+_PROBLEMS = "problems problems-hosts quiet-cluster"
 _WINDOWS = "maintenance maintenance-window maintenance-window-small packages operator-histories"
 
 _GROUPS = {
@@ -31,6 +32,7 @@ _GROUPS = {
     ),
     "cluster/controller_manager/problems/workloads/": "outage-histories",
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
+    "cluster/controller_manager/problems/": _PROBLEMS,
     "cluster/data/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
         "upgrade-to-replicas power-cuts-of-replicas"
@@ -38,7 +40,7 @@ _GROUPS = {
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
     "cluster/data/leases/": f"{_LEASES} versioned-buckets maintenance-turns replicated-histories",
     "cluster/host_maintenance/": _WINDOWS,
-    "cluster/host_reports/": "quick-node host-faults",
+    "cluster/host_reports/": "quick-node host-faults problems-hosts",
     "cluster/ingress/": "node-services load shop",
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
     "cluster/kubelet/": f"{_NODE} streams applications host-faults guest-cluster",
@@ -49,7 +51,7 @@ _GROUPS = {
     "cluster/maintenance/": f"{_WINDOWS} simulated-windows maintenance-turns maintained-sites",
     "cluster/net/": "quick-apiserver streams proxy",
     "cluster/node_autoscaler/": "quick-histories properties autoscaling",
-    "cluster/notifications/": "quick-histories services",
+    "cluster/notifications/": f"quick-histories services {_PROBLEMS}",
     "cluster/pki/": "certificates runbooks power-cuts-of-hosts-renewal",
     "cluster/process/": "quick-apiserver quick-node services",
     "cluster/scheduler/": "properties node-comparison scale outage-histories",
