@@ -187,7 +187,7 @@ class Drain:
 
 async def pods_to_evict(client: ApiClient, node: str) -> list[Object]:
     """Return the Pods that a drain which began now would evict."""
-    return [pod for pod in await _pods_on(client, node) if not rules.is_skipped(pod)]
+    return [pod for pod in await _pods_on(client, node) if not (is_terminal(pod) or rules.is_skipped(pod))]
 
 
 async def is_drained(client: ApiClient, node: str) -> bool:
@@ -202,8 +202,7 @@ async def _why_claims_remain(client: ApiClient, node: str, claims: Sequence[Repl
 
 
 async def _pods_on(client: ApiClient, node: str) -> list[Object]:
-    pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
-    return [pod for pod in pods if not is_terminal(pod)]
+    return list((await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"])
 
 
 async def evict(client: ApiClient, pod: Object, *, dry_run: bool = False) -> str:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from cluster.api.quota import is_terminal
 from cluster.api.storage.claims import is_bound_to
 from cluster.api.storage.local_volumes import HOSTNAME, host_of_volume
 from cluster.api.storage.replicas import CAN_SWITCH, Reason, Record, is_shutting_down, survival_of
@@ -147,13 +148,17 @@ def needed_replica(claims: Iterable[ReplicatedClaim], node: str) -> str:
     return next((describe_wait(claim) for claim in claims if claim.depends_on(node) and not claim.is_ignored), "")
 
 
-def still_leaving(claims: Sequence[ReplicatedClaim], node: str, pods: Iterable[Object]) -> str:
+def still_leaving(claims: Sequence[ReplicatedClaim], node: str, pods: Sequence[Object]) -> str:
     """Return which claim has yet to leave a drained node. One stays if any of the node's `pods` needs its group."""
-    used = {key for pod in pods for key in claim_keys(pod)}
+    used = {key for pod in pods if not is_terminal(pod) for key in claim_keys(pod)}
+    ending = (pod for pod in pods if is_terminal(pod) and pod["metadata"].get("deletionGracePeriodSeconds"))
+    unsent = {key for pod in ending for key in claim_keys(pod)}  # the kubelet keeps such a Pod until then
     for claim in claims:
         is_due = claim.record.node != node or outlook(claim) is not Outlook.STAYS
         if claim.is_on(node) and is_due and not claim.is_ignored and used.isdisjoint(_group(claim, claims)):
             return f"claim {claim.key} has not left the node yet"
+        if claim.key in unsent and not claim.is_ignored:
+            return f"the last writes of claim {claim.key} are not on another node yet"
     return ""
 
 

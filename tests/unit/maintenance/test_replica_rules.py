@@ -66,6 +66,13 @@ def test_a_claim_follows_its_only_pod_and_stays_with_one_that_remains():
     assert not rules.still_leaving(claims(), "n1", [POD])
 
 
+def test_a_claim_that_stays_holds_a_drain_while_the_kubelet_keeps_its_evicted_pod():
+    staying, ended = claims(Reason.POD_CANNOT_MOVE), POD | {"status": {"phase": "Succeeded"}}
+    kept = ended | {"metadata": POD["metadata"] | {"deletionGracePeriodSeconds": 30}}
+    assert "last writes" in rules.still_leaving(staying, "n1", [kept])
+    assert not rules.still_leaving(staying, "n1", [ended])
+
+
 @pytest.mark.parametrize(
     ("reason", "n1", "leaving", "dead", "expected"),
     [
