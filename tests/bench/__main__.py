@@ -10,6 +10,7 @@ import sys
 
 from tests.bench import (
     backup_requests,
+    federation_dns,
     federation_scale,
     hand_written,
     limits,
@@ -17,6 +18,8 @@ from tests.bench import (
     provisioning,
     scale,
     scheduling,
+    traffic,
+    ways_in,
     workers,
 )
 from tests.bench.figures import Figures
@@ -32,6 +35,9 @@ from tests.bench.recovery import (
 
 SUITES = {
     "federation-scale": federation_scale.measure,
+    "federation-dns": federation_dns.measure,
+    "traffic": traffic.measure,
+    "ways-in": ways_in.measure,
     "hand-written": hand_written.measure,
     "provisioning": provisioning.measure,
     "scheduling": scheduling.measure,
@@ -52,7 +58,7 @@ SUITES = {
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench")
-    parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.joinSUITES}")
+    parser.add_argument("suites", nargs="*", default=list(SUITES), help=f"of {', '.join(SUITES)}")
     parser.add_argument("--out", type=pathlib.Path, default=pathlib.Path("bench.json"))
     parser.add_argument("--full", action="store_true", help="run the long form of suites that have one")
     arguments = parser.parse_args()

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
+from tests.bench import pod_starts
 from tests.bench.figures import Figures, machine_cpu_seconds, process_cpu_seconds, process_memory
 from tests.bench.local_cluster import BIN, HOME
 
@@ -41,6 +42,7 @@ def measure(figures: Figures) -> None:
     _provision("destroy", NAME)
     try:
         _first_run(figures)
+        pod_starts.measure(figures, HOME / "clusters" / NAME / "kubeconfig")
         _second_run(figures)
         _services_at_rest(figures)
         _add_and_remove_worker(figures, NODES)
