@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import copy
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 
 from cluster.api.storage.replicas import Reason, survival_of
 from cluster.clock import utc_now
@@ -11,6 +12,8 @@ from cluster.data.backups.isolation.objects import namespace_name
 from cluster.data.kinds import CLAIMS, DRILLS, RESTORES, RETAINED_REASON, SCHEDULES
 from cluster.machinery.objects import annotations_of, name_of
 from cluster.machinery.timestamps import format_time
+from federation.host.retained import delete_retained, list_retained
+from federation.membership.fleet import Fleet
 from federation.membership.turns import turn_of
 from tests.federations.simulated.data_copies import REPLICATED_CLASS
 from tests.federations.simulated.data_nodes import EVICTION_SECONDS, GRACE_SECONDS
@@ -176,13 +179,21 @@ async def repair(world: World) -> None:
     await asyncio.sleep(6)
     world.ledger.check_end()
     world.predictions.check_end()
-    await _expect_no_problems(world)
 
 
-async def _expect_no_problems(world: World) -> None:
+async def expect_no_problems(world: World) -> None:
+    """After a repair, the operator also gives up the unmerged writes. Stop the checks of the data first."""
     causes = _HOLDS_AFTER_REPAIR | ({"BackupTooOld"} if world.shape.max_age else set())
+    causes |= {"NameNotServed"} if world.shape.has_operator else set()  # a simulated member gives it no endpoints
+    for namespace, part in world.story.parts.items():
+        for kept in part["unmergedWrites"]:
+            client = world.clients[kept["cluster"]]
+            fleet = Fleet(world.stack.api, {}, {kept["cluster"]: SimpleNamespace(client=client)})
+            retained = (await list_retained(fleet, namespace))[0]
+            await delete_retained(client, [each for each in retained if each.metadata["name"] in kept["claims"]])
     have_ended = await world.until(lambda: not world.problems.remaining(causes), REPAIR_SECONDS)
     world.expect(have_ended, f"after the repair, there are problems: {world.problems.remaining(causes)}")
+    world.story.check()
 
 
 def _unfinished(world: World) -> str:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster.process.environment import collect_garbage_rarely
 from tests.fakes import virtual_time
-from tests.federations.simulated.generator.endings import expect_protected
+from tests.federations.simulated.generator.endings import expect_no_problems, expect_protected
 from tests.federations.simulated.generator.histories import History
 from tests.federations.simulated.generator.installation import installed
 from tests.federations.simulated.generator.table import CHANGE, FAULT
@@ -60,6 +60,9 @@ async def _live(history: History, home: Path) -> World:
                     await event.act(world, *event.complete(line.split()[1:], world.chance))
                     world.ledger.check_copies()
                     world.story.check()
+            if history.lines[-1:] == ["repair"]:
+                async with background(world.problems.observe()):
+                    await expect_no_problems(world)
         except Exception as error:
             if not isinstance(error, AssertionError):
                 error.add_note("\n".join(world.story.lines))
