@@ -20,6 +20,10 @@ def test_each_fault():
     run_history([Plan(next(iter(fault.kinds)), 1, (), name) for name, fault in FAULTS.items()])
 
 
+def test_no_undo_is_advised_that_the_running_pods_would_block():
+    run_history([Plan("StatefulSet", 1, (), "anti-affinity"), Plan("StatefulSet", 1, (), "host port")])
+
+
 def test_all_ordinary_work_on_each_kind():
     plans = [Plan(kind, 2, [name for name, (kinds, _) in HARMLESS.items() if kind in kinds]) for kind in KINDS]
     run_history(plans, "reboot after a drain")

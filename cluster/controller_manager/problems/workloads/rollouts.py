@@ -82,6 +82,8 @@ def with_way_out(workload: Workload, rollout: Rollout | None, pod: Object | None
         return replace(fault, remedy=f"{fault.remedy} {note}")
     if not rollout or not rollout.good_revision or workload.obj["spec"].get("paused"):
         return fault
+    if pod and not pod["spec"].get("nodeName") and any(map(is_ready, rollout.new_pods)):
+        return fault  # the revision works, and its Pods may also crowd out those of the earlier one
     undo = kubectl("rollout undo", workload.about, f"--to-revision={rollout.good_revision}")
     remedy = (
         f"{fault.remedy} To see more, run: {fault.command}. The command returns to revision {rollout.good_revision}."
