@@ -8,11 +8,17 @@ from cluster.api.storage.replicas import MISSING_WRITES
 from cluster.machinery.objects import annotations_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.machines.conftest import operator  # noqa: F401
-from tests.soak.replicated_database import wait_for
-from tests.soak.test_replicated_volumes import cluster, db, report_gap, require_only_stated_loss  # noqa: F401
+from tests.soak.replicated_database import Database, wait_for
+from tests.soak.test_replicated_volumes import cluster, report_gap, require_only_stated_loss  # noqa: F401
 
 pytestmark = pytest.mark.timeout(3600)
 NFT = "PATH=$PATH:/opt/hanse/current/bin; nft"
+
+
+@pytest.fixture(scope="module")
+def db(cluster):  # noqa: F811
+    """It runs on the workers, because a master keeps its lease through its own API server."""
+    return Database(cluster, "losses").create(0.02)
 
 
 def test_a_node_can_be_switched_off_as_soon_as_its_drain_returns(db, cluster):  # noqa: F811
