@@ -22,7 +22,9 @@ COMMANDS = {
         f"{_CONTROL_PLANE}:init", "Create a federation control plane, or restart failed services.", _OPERATE
     ),
     "status": LazyCommand(
-        f"{_CONTROL_PLANE}:status", "Show the status of member clusters, placements and DNS.", _OPERATE
+        f"{_CONTROL_PLANE}:status",
+        "Show the status of member clusters, placements and DNS, and the problems.",
+        _OPERATE,
     ),
     "notify": LazyCommand(
         "federation.cli.notify:notify", "Test the receivers of the federation's notifications.", _OPERATE

@@ -46,7 +46,7 @@ COMMANDS = {
     ),
     "status": LazyCommand(
         "provisioner.cli.status.command:status",
-        "Show machines, etcd members, API servers, nodes and certificates.",
+        "Show the hosts, the problems and what to do.",
         _CHECK,
     ),
     "verify": LazyCommand(

@@ -23,7 +23,7 @@ BOUNDED_OTHERWISE = {
         ProbeCounts.results PodProbes._started PodProbes.counts PodView._sandboxes Replacements._old _Builder._anchors
         Search._left Cacher._applied_keys MergedWatch._named Pods.by_node Shortages._counts Shipper._lost
         PolicyRules._new PullRecords._recently_used Generation._written _Page.samples Versions.contents
-        _Lister._silent _Target._aggregated MemberView._followed
+        _Lister._silent _Target._aggregated MemberView._followed Observed._shared
         ScaleUp._groups ScaleUp._held_back ScaleUp._upcoming Simulation._slices PoolSizes._sizes
         InstantCopies._nodes InstantCopies._listings VolumeMoves._names VolumeMoves._plans
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types

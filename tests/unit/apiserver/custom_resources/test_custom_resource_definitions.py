@@ -7,6 +7,7 @@ from cluster.api.printers import custom
 from cluster.apiserver.custom_resources import definitions, names, scale
 from cluster.apiserver.custom_resources.serving import DEFINITIONS
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
+from cluster.machinery.objects import condition_of
 from cluster.machinery.timestamps import parse_time
 from tests.waiting import until_equal
 
@@ -39,8 +40,8 @@ def test_correct_status_is_unchanged() -> None:
 def test_conflicting_names_are_rejected_and_accepted_names_are_kept() -> None:
     first = with_status(definition("1"))
     second = with_status(definition("2"), first)
-    assert definitions.condition(second, "NamesAccepted")["reason"] == "ListKindConflict"
-    assert definitions.condition(second, "Established")["status"] == "False"
+    assert condition_of(second, "NamesAccepted")["reason"] == "ListKindConflict"
+    assert condition_of(second, "Established")["status"] == "False"
     assert with_status(first, second) == first
     elsewhere = with_status(definition("3", "other.example.com"), first)
     assert definitions.is_true(elsewhere, "Established")
@@ -48,9 +49,9 @@ def test_conflicting_names_are_rejected_and_accepted_names_are_kept() -> None:
 
 def test_unenforced_rule_is_reported_until_it_is_removed() -> None:
     crd = {**definition(), "status": names.next_status(definition(), [], NOW, ["semver(x): unknown"])}
-    reported = definitions.condition(crd, "ValidationRulesEnforced")
+    reported = condition_of(crd, "ValidationRulesEnforced")
     assert (reported["status"], "semver" in reported["message"]) == ("False", True)
-    assert definitions.condition(with_status(crd), "ValidationRulesEnforced")["status"] == "True"
+    assert condition_of(with_status(crd), "ValidationRulesEnforced")["status"] == "True"
 
 
 def test_protected_group_reports_its_approval() -> None:
@@ -114,7 +115,7 @@ async def test_crd_is_established_when_the_conflicting_crd_is_deleted(admin) -> 
 
     async def established(plural: str) -> str | None:
         crd = await admin.get(DEFINITIONS, f"{plural}.{group}")
-        return (definitions.condition(crd, "Established") or {}).get("status")
+        return condition_of(crd, "Established").get("status")
 
     async def stored() -> list[str]:
         return [crd["spec"]["names"]["plural"] for crd in (await admin.list(DEFINITIONS))["items"]]
