@@ -60,7 +60,7 @@ async def _live(history: History, home: Path) -> World:
                     await event.act(world, *event.complete(line.split()[1:], world.chance))
                     world.ledger.check_copies()
                     world.story.check()
-            if history.lines[-1:] == ["repair"]:
+            if "repair" in history.lines[-1:]:
                 async with background(world.problems.observe()):
                     await expect_no_problems(world)
         except Exception as error:
