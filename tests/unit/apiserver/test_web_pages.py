@@ -41,12 +41,10 @@ def test_every_language_has_the_same_keys_and_placeholders() -> None:
 
 def test_every_key_used_by_the_page_is_translated() -> None:
     known = words("en").keys()
-    source = "\n".join(file.read_text() for file in UI.iterdir() if file.suffix in (".js", ".html"))
-    requested = set(re.findall(r'(?:\bt|phrase)\("([\w.]+)"', source)) | set(
-        re.findall(r'data-t[\w-]*="([\w.]+)"', source)
-    )
-    requested |= set(re.findall(r'"(cause\.\w+)"', source))
-    requested |= {f"state.{word}" for word in re.findall(r'word: "(\w+)"', source)}
+    source = "\n".join(file.read_text() for file in (*UI.iterdir(), *BASE.iterdir()) if file.suffix in (".js", ".html"))
+    requested = set(re.findall(r'\bt\("([\w.]+)"', source)) | set(re.findall(r'data-t[\w-]*="([\w.]+)"', source))
+    requested |= set(re.findall(r'"((?:delete|doubt|drain|pods|problems)\.\w+)"', source))
+    requested |= {f"state.{word}" for word in re.findall(r'(?:word: |good\(|quiet\()"(\w+)"', source)}
     assert requested <= known
 
 
