@@ -117,10 +117,9 @@ def why_not_promote(group: Group, facts: Facts, *, is_lost: bool) -> str:
 def _without_successor(group: Group, facts: Facts) -> str:
     silent = [node for node in group.others if not facts.node(node).has_answered]
     others = f" Node {' or '.join(silent)} may have older files, but does not respond." if silent else ""
-    return (
-        f"No other node has a complete copy.{others} Bring a node with the files back. Otherwise remove node "
-        f"{group.node} with `provision nodes remove`, and restore a backup with `provision backup restore-lost`."
-    )
+    option = "--lost-disk" if facts.node(group.node).has_answered else "--dead"
+    command = shell_command("provision", "backup", "restore-lost", "CLUSTER", option, group.node)
+    return f"No other node has a complete copy.{others} If the files are lost for good, run `{command}`."
 
 
 def _holds(group: Group, facts: Facts, successor: str, *, is_lost: bool) -> Iterator[Hold]:

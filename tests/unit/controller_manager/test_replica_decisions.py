@@ -165,6 +165,11 @@ def test_a_cordoned_replica_is_promoted_if_another_node_can_run_the_pods():
     assert "`kubectl uncordon b`" in decided(nodes={"a": DOWN, "b": cordoned, "c": cordoned}).condition[1]
 
 
+def test_a_claim_without_any_copy_names_the_restore_for_its_kind_of_loss():
+    assert "restore-lost CLUSTER --dead a`" in decided(NEW, nodes={"a": DOWN}).condition[1]
+    assert "restore-lost CLUSTER --lost-disk a`" in decided(NEW, errors={FILES: "node a lacks them"}).condition[1]
+
+
 def test_older_files_never_take_the_place_of_a_replica_that_is_only_down():
     record, holdings = Record(node="a", replica="b", others=("b", "c"), terms=(TERM,)), {"c": Holding(NOW)}
     situation = {"holdings": holdings, "waive": "a:fencing,loss-limit"}
