@@ -1,6 +1,7 @@
 """Reads the receivers from their Secret. No error or representation contains a URL. Pure."""
 
 import base64
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -79,4 +80,5 @@ def receiver_problems(secret: Object | None, namespace: str) -> Iterator[Problem
         remedy = f"Put a webhook's URL into the file webhook.url. For mail or chat, see {_MANUAL}."
         if secret:
             command, remedy = "", f"Add a receiver to Secret {namespace}/{NAME}, as {_MANUAL} describes."
-        yield Problem(NO_RECEIVER, message, command, about=Ref("Receiver"), remedy=remedy)
+        # It is never sent, or it would be the first message of the receiver that ends it.
+        yield Problem(NO_RECEIVER, message, command, about=Ref("Receiver"), remedy=remedy, delay=math.inf)

@@ -25,7 +25,7 @@ from tests.machines.short_lived import overdue, put
 
 CLUSTER = "faults"
 FIRST, SECOND, THIRD = (f"{CLUSTER}-{number}" for number in "123")
-"""No fault happens on the third node, which has the bystander."""
+"""The third node has the bystander, and keeps serving."""
 
 Step = str | Sequence[Object] | Callable[[Watched], object]
 """Arguments of kubectl for the fault's namespace, objects to apply there, or any other action."""
@@ -268,6 +268,7 @@ OF_SERVICES = (
     Fault("etcd", (f"Host {SECOND}", "etcdMembersDown", "Stopped"), [on(SECOND, "systemctl stop etcd")]),
     _stopped("cluster-dns", FIRST),
     _stopped("kube-proxy", SECOND),
+    _stopped("lease-guard", THIRD),
 )
 OF_KUBELET = (
     Fault("kubelet", (f"Node {SECOND}", "KubeNodeNotReady", "KubeletStopped"), [on(SECOND, "systemctl stop kubelet")]),

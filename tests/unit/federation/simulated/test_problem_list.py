@@ -56,7 +56,7 @@ async def test_a_missing_receiver_needs_attention_until_it_is_acknowledged_or_ad
         await asyncio.sleep(20)
         [problem], unknown, _ = await read_problems(cluster)
         assert (problem.reason, problem.acknowledged, unknown) == ("NoReceiver", "", "")
-        labels = ("NoReceiver", "", "warning", "Receiver", "", "", "receivers", "firing")
+        labels = ("NoReceiver", "", "warning", "Receiver", "", "", "receivers", "pending")
         assert PROBLEM.value(*labels) == 1
 
         note = {"metadata": {"annotations": {ACKNOWLEDGED: "2999-01-01"}}}
