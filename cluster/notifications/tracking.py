@@ -113,7 +113,7 @@ def _with_effects(problem: Problem, seen: Seen, effects: Sequence[Seen]) -> Prob
     """Return the problem with the objects that it affects, and as urgent as the most urgent of them."""
     urgent = [each for each in effects if each.found.severity is Severity.CRITICAL and not problem.is_planned]
     due = min([_due(seen), *(_due(each, is_explained=True) for each in urgent)])
-    problem = replace(problem, delay=max(0.0, round(due - seen.since, 0)))
+    problem = replace(problem, caused_by=None, delay=max(0.0, round(due - seen.since, 0)))
     if not effects:
         return problem
     own = problem.about.namespace if problem.about else ""

@@ -77,7 +77,8 @@ def test_a_warning_is_sent_again_when_it_begins_to_stop_an_application():
     ids=["a mere warning", "itself", "each other"],
 )
 def test_no_false_explanation_keeps_an_application_from_being_sent(problems):
-    sent, _ = run((60, problems))
+    sent, shown = run((60, problems))
+    assert shown["Deployment shop/web"].caused_by is None
     assert "Deployment shop/web" in [problem.subject for _, _, problem in sent]
 
 
