@@ -191,6 +191,7 @@ class TestRuntimesOfHosts(Together):
 def test_a_tenant_sees_only_their_own_problems(
     site: Watched, surfaces: Surfaces, browser: str, login: dict[str, str], tmp_path: pathlib.Path
 ) -> None:
+    site.add_receiver()
     began, teams = time.monotonic(), ("ours", "theirs")
     own, other = (Shown(f"Deployment {team}/web", DOWN, "CrashLoop") for team in teams)
     for team in teams:

@@ -65,8 +65,15 @@ def site(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Iterat
         yield site
 
 
+@pytest.fixture(scope="module")
+def release(site: Watched, tmp_path_factory: pytest.TempPathFactory) -> str:
+    changes = {"site-packages/cluster/other.txt": "another release\n"}
+    return other_release(site.operator, tmp_path_factory.mktemp("release"), "other", changes)
+
+
 @pytest.fixture(scope="module", autouse=True)
-def began(site: Watched) -> float:
+def began(release: str) -> float:
+    """The work begins when the other release exists. A later build could remove its source from the cache."""
     return time.monotonic()
 
 
@@ -127,9 +134,7 @@ def test_everyday_work(site: Watched, work) -> None:
         work(site)
 
 
-def test_an_upgrade(site: Watched, tmp_path: pathlib.Path) -> None:
-    release = other_release(site.operator, tmp_path, "other", {"site-packages/cluster/other.txt": "another release\n"})
-
+def test_an_upgrade(site: Watched, release: str) -> None:
     with quietly(site):
         site.must(f"provision upgrade {site.name} --to={release}")
 
