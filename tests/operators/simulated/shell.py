@@ -221,6 +221,8 @@ async def _systemctl(call: Call) -> Output:
         return world.changed()
     if verb in ("show", "list-units", "reset-failed"):
         return None
+    if verb == "start" and host.stopped_helpers.issuperset(call.arguments[1:]):
+        return host.stopped_helpers.difference_update(call.arguments[1:])
     if verb == "start" and "etcd-offsite" in units:
         return None if snapshot_and_upload(world, host) else _failure()
     if verb not in ("start", "restart", "stop", "kill"):
@@ -261,7 +263,7 @@ async def _facts(call: Call) -> Output:
             for stem in stems
         },
     }
-    facts["free"] = facts["free"] | host.free
+    facts["free"], facts["stopped_helpers"] = facts["free"] | host.free, sorted(host.stopped_helpers)
     for unit, process in host.processes.items():
         facts["units"][unit] = {
             "active": "active" if process.is_ready else "activating",

@@ -87,6 +87,7 @@ class Host:
     wanted: set[str] = field(default_factory=set)
     """The units that systemd keeps starting."""
     processes: dict[str, Process] = field(default_factory=dict)
+    stopped_helpers: set[str] = field(default_factory=set)
     volumes: dict[str, Volume] = field(default_factory=dict)
     replicas: dict[str, tuple[int, ...]] = field(default_factory=dict)
 

@@ -90,6 +90,18 @@ def test_provision_cluster_repeats_a_conversion_that_a_restore_could_not_write(t
         assert site._store().objects[path]["metadata"]["annotations"] == {LABELLED: "true"}
 
 
+def test_provision_cluster_starts_a_stopped_guard_and_timer(tmp_path):
+    with simulated_site(tmp_path / "site", makes_machines=False) as site:
+        team = run_history(site, 2, [], size=(1, 0))
+        host = site._world.named("host-1")
+        host.stopped_helpers |= {"lease-guard.service", "etcd-snapshot.timer"}
+
+        team.succeed("cluster", team.cluster)
+
+        assert not host.stopped_helpers
+        check_inventory_is_applied(team)
+
+
 def test_a_failed_health_check_restores_the_earlier_defaults(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=False) as site:
         team = run_history(site, 2, [], size=(1, 1))
