@@ -1,7 +1,7 @@
 """The context shared by all controllers: client, informers, event recorders and settings."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -82,21 +82,26 @@ class SharedInformers:
         self._informers: dict[str, Informer] = {} if pods is None else {PODS.qualified: pods}
 
     def of(
-        self, resource: Resource, *, namespace: str = "", field_selector: str = "", metadata_only: bool = False
+        self,
+        resource: Resource,
+        *,
+        namespace: str = "",
+        field_selector: str = "",
+        metadata_only: bool = False,
+        keep: Callable[[Object], Object] | None = None,
     ) -> Informer:
-        name = " ".join(
-            filter(None, (resource.qualified, namespace, field_selector, "metadata" if metadata_only else ""))
-        )
+        """Return the informer of these objects. `keep` returns the part of an object to cache."""
+        parts = namespace, field_selector, "metadata" if metadata_only else "", keep.__name__ if keep else ""
+        name = " ".join(filter(None, (resource.qualified, *parts)))
         informer = self._informers.get(name)
         if informer is None:
-            keep = trimmed_pod if resource.qualified == PODS.qualified else None
             informer = self._informers[name] = Informer(
                 self.client,
                 resource,
                 namespace=namespace,
                 field_selector=field_selector,
                 metadata_only=metadata_only,
-                keep=keep,
+                keep=keep or (trimmed_pod if resource.qualified == PODS.qualified else None),
                 share=True,
             )
         return informer

@@ -119,7 +119,8 @@ def _with_effects(problem: Problem, seen: Seen, effects: Sequence[Seen]) -> Prob
     own = problem.about.namespace if problem.about else ""
     others = most_urgent_first(sorted((each.found for each in effects), key=lambda each: each.subject))
     visible = [each for each in others if not own or (each.about and each.about.namespace == own)]
-    names = list(dict.fromkeys(each.subject for each in visible if each.subject != problem.subject))
+    itself = (problem.subject, f"Host {problem.about.name}" if problem.about else "")
+    names = list(dict.fromkeys(each.subject for each in visible if each.subject not in itself))
     more = f" and {len(names) - _NAMED} more" if names[_NAMED:] else ""
     return replace(
         problem,

@@ -33,12 +33,14 @@ class ProblemController:
         self._informers: dict[Kind, Informer] = {}
         custom: dict[str, list[Resource]] = defaultdict(list)
         for kind in kinds_of(CHECKS):
-            resource, namespace, selector, metadata_only = kind if isinstance(kind, Selection) else Selection(kind)
+            resource, namespace, selector, metadata_only, keep = (
+                kind if isinstance(kind, Selection) else Selection(kind)
+            )
             if resources.by_path(resource.group, resource.version, resource.plural) is None:
                 custom[resource.root].append(resource)
             else:
                 self._informers[kind] = context.informers.of(
-                    resource, namespace=namespace, field_selector=selector, metadata_only=metadata_only
+                    resource, namespace=namespace, field_selector=selector, metadata_only=metadata_only, keep=keep
                 )
         source = f"cluster/{self._name}"
         self._reporter = Reporter(context.client, self._informers[RECEIVERS], NAMESPACE, source, self._find)

@@ -21,6 +21,7 @@ class Selection(NamedTuple):
     namespace: str = ""
     field_selector: str = ""
     metadata_only: bool = False
+    keep: Callable[[Object], Object] | None = None
 
 
 Kind = Resource | Selection

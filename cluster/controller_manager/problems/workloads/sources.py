@@ -12,8 +12,15 @@ from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object
 from cluster.wording import printable
 
+
+def _without_values(secret: Object) -> Object:
+    """Return a Secret with only its name and its keys. An annotation can repeat the values."""
+    metadata = {field: secret["metadata"].get(field) for field in ("name", "namespace", "uid", "resourceVersion")}
+    return {"metadata": metadata, "data": dict.fromkeys(secret.get("data") or (), "")}
+
+
 WARNINGS = Selection(resources.EVENTS, field_selector="type=Warning")
-SECRETS = Selection(resources.SECRETS, field_selector="type!=helm.sh/release.v1")
+SECRETS = Selection(resources.SECRETS, field_selector="type!=helm.sh/release.v1", keep=_without_values)
 WEBHOOKS = (
     resources.named("mutatingwebhookconfigurations.admissionregistration.k8s.io"),
     resources.named("validatingwebhookconfigurations.admissionregistration.k8s.io"),
