@@ -16,8 +16,8 @@ from cluster.machinery.objects import Object, key_of, name_of
 
 CATCH_UP = 1.0
 """Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
-_UNREAD_IN_CONTAINERS = RUNTIME_FIELDS - {"livenessProbe", "readinessProbe", "startupProbe"}
-"""The probes tell the checks for problems how long a container may take to start."""
+_UNREAD_IN_CONTAINERS = RUNTIME_FIELDS - {"livenessProbe", "readinessProbe", "startupProbe", "imagePullPolicy"}
+"""The probes tell how long a container may take to start, and the policy whether a replica's node may pull."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -336,6 +336,7 @@ POOL = {
     "instant-copies": _soak(5, "instant_copies", "instant_databases", "copy_passes", "replica_roles"),
     "replicated-volumes": _soak(18, "replicated_volumes", on_hosts=True),
     "replicated-losses": _soak(12, "replica_losses", on_hosts=True),
+    "replicated-application": _soak(10, "replicated_application", on_hosts=True),
     "replicated-window": _soak(25, "replicated_window", on_hosts=True),
     "replicated-member": _soak(12, "replicated_member", on_hosts=True),
     "outage-histories": _soak(12, "outage_histories"),

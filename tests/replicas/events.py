@@ -9,6 +9,7 @@ from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.api.storage import replicas
 from cluster.api.storage.replicas import GIVE_UP_NODE, Reason, survival_of
 from cluster.clock import monotonic, unix_time
+from cluster.controller_manager.workloads.controller_revision import REVISIONS
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.kinds import CLAIMS
 from cluster.kubelet.node.fencing import hand_over_volumes
@@ -23,7 +24,7 @@ from tests.replicas.network import API, Client
 from tests.replicas.simulation import ELECTION_SECONDS, Simulation
 from tests.replicas.worlds import APPLICATION, NAMESPACE, Shape, application
 
-PROMOTION_SECONDS, SWITCH_SECONDS = 35, 10
+PROMOTION_SECONDS, FRONT_END_SECONDS, SWITCH_SECONDS = 35, 38, 10
 DELAY_SECONDS = 6
 EVENTS: dict[str, tuple[int, Callable[..., Awaitable[None]]]] = {}
 """Each with its weight."""
@@ -51,7 +52,8 @@ class Events:
         record = next(filter(None, records), replicas.Record(node=self._simulation.leader))
         other = next((name for name in self._hosts if name not in (record.node, record.replica)), record.node)
         replica = record.replica or next(iter(record.others), other)
-        return {"source": record.node, "replica": replica, "leader": self._simulation.leader, "other": other}[role]
+        nodes = {"source": record.node, "replica": replica, "leader": self._simulation.leader, "other": other}
+        return (nodes | {"front end": min(self._ledger.front_ends(), default=record.node)})[role]
 
     async def _hold(self, faults: Counter, keys: Iterable, seconds: float, amount: int = 1) -> None:
         own = Counter(dict.fromkeys(keys, amount))
@@ -79,7 +81,8 @@ class Events:
             claim for claim in self._simulation.claims() if (each := survival_of(claim)) and each.reason in reasons
         )
         volumes = (claim["spec"]["volumeName"] for claim in claims)
-        return [volume for volume in volumes if self.is_calm and self._ledger.writers.get(volume) == node]
+        is_service = self._simulation.world.shape != Shape.CRON_JOB  # a Job would also wait for its backoff
+        return [each for each in volumes if self.is_calm and is_service and self._ledger.writers.get(each) == node]
 
     # Machines.
 
@@ -87,7 +90,10 @@ class Events:
     async def cut_power(self, node: str, seconds: float) -> None:
         # A new leader cannot tell the age of a mark, so it waits for a whole lease after its election.
         has_mark = replicas.RENEWAL in annotations_of(self._member.get(NODES, node) or {"metadata": {}})
-        is_slow = self._simulation.world.shape == Shape.QUORUM or (has_mark and node == self._simulation.leader)
+        is_slow = has_mark and node == self._simulation.leader
+        has_api = self._simulation.masters != [node] and self._ledger.front_ends() == {node}
+        if seconds > FRONT_END_SECONDS and self.is_calm and has_api and not is_slow:
+            self._ledger.front_end_promise = node, monotonic() + FRONT_END_SECONDS
         if seconds > PROMOTION_SECONDS and not is_slow:
             volumes = self._promised(node, [Reason.REPLICATED])
             self._ledger.promise(volumes, node, monotonic() + PROMOTION_SECONDS)
@@ -136,7 +142,7 @@ class Events:
     @event(3)
     async def fail_disk(self, node: str, seconds: float) -> None:
         """It turns read-only, as after an error."""
-        if seconds > PROMOTION_SECONDS and self._simulation.world.shape != Shape.QUORUM:
+        if seconds > PROMOTION_SECONDS:
             self._ledger.promise(self._promised(node, [Reason.REPLICATED]), node, monotonic() + PROMOTION_SECONDS)
         self._ledger.excuse(node, seconds + 15)
         await self._fault("disk", [node], seconds)
@@ -192,7 +198,7 @@ class Events:
     @event(3)
     async def cut_outgoing(self, node: str, seconds: float) -> None:
         """Its kubelet still answers, but its leases lapse."""
-        if seconds > PROMOTION_SECONDS and self._simulation.world.shape != Shape.QUORUM:
+        if seconds > PROMOTION_SECONDS:
             self._ledger.promise(self._promised(node, [Reason.REPLICATED]), node, monotonic() + PROMOTION_SECONDS)
         await self._hold(self._network.cuts, [(node, place) for place in (API, *self._hosts)], seconds)
 
@@ -223,7 +229,7 @@ class Events:
 
     def take_snapshot(self) -> None:
         self._snapshot = {
-            kind: self._member.objects(kind) for kind in (NODES, PODS, CLAIMS, VOLUMES, CONFIG_MAPS, *OWNERS)
+            kind: self._member.objects(kind) for kind in (NODES, PODS, CLAIMS, VOLUMES, CONFIG_MAPS, REVISIONS, *OWNERS)
         }
 
     @event(2)
@@ -304,12 +310,19 @@ class Events:
     @event(2)
     async def stop_application(self, node: str, seconds: float) -> None:
         kind, name, spec = list(application(self._simulation.world.shape))[-1]
-        for count, pause in ((0, seconds), (spec["replicas"], 0)):
+        field, values = ("replicas", (0, spec["replicas"])) if "replicas" in spec else ("suspend", (True, False))
+        for value, pause in zip(values, (seconds, 0), strict=True):
             await self._node(node)
-            pods = (pod for pod in self._member.objects(PODS) if workload_of(pod) == APPLICATION and not count)
-            self._ledger.deleted_pods.update(pod["metadata"]["uid"] for pod in pods)
-            self._plane.change(kind, self._member.get(kind, name, NAMESPACE), "spec", replicas=count)
+            self._ledger.restart_pods()
+            stored = self._member.get(kind, name, NAMESPACE)
+            self._member.put(kind, stored | {"spec": stored["spec"] | {field: value}})
             await asyncio.sleep(pause)
+
+    @event(3)
+    async def roll_out(self, node: str, _seconds: float) -> None:
+        await self._node(node)
+        self._ledger.restart_pods()
+        self._simulation.change_templates(subdomain=f"at-{int(monotonic())}")
 
     @event(1)
     async def expand_claims(self, node: str, _seconds: float) -> None:
@@ -321,7 +334,7 @@ class Events:
     async def delete_claims(self, node: str, _seconds: float) -> None:
         """A StatefulSet creates new ones."""
         await self._node(node)
-        if self._simulation.world.shape == Shape.SHARED:
+        if next(application(self._simulation.world.shape))[0] is CLAIMS:
             return
         for claim in self._simulation.claims():
             self._plane.delete(CLAIMS, claim)

@@ -14,14 +14,16 @@ from tests.federations.simulated.repeatable import repeatable
 from tests.replicas.events import EVENTS, Events
 from tests.replicas.ledger import NOT_RECOVERED, Ledger, Violation
 from tests.replicas.simulation import Simulation
-from tests.replicas.worlds import Shape, World
+from tests.replicas.worlds import Rule, Shape, World
 
 _START = 1_800_000_000.0
+_START_SECONDS = 190
+"""A CronJob needs a few runs."""
 _CALM_SECONDS, _RECOVERY_SECONDS = 30, 750
 """The second is longer than the time for which a full node is not tried again."""
 _GAPS = (0.3, 1.5, 1.5, 3, 8, 25, 27, 45)
 _DURATIONS = (2, 5, 15, 28, 40, 45, 70, 110)
-_ROLES = ("source",) * 5 + ("replica",) * 3 + ("leader", "other")
+_ROLES = ("source",) * 5 + ("replica",) * 3 + ("leader", "other", "front end")
 
 
 class Step(NamedTuple):
@@ -36,13 +38,21 @@ def draw(seed: int) -> tuple[World, list[Step]]:
     chance = random.Random(seed)
     nodes = chance.choice((2, 3, 3, 3, 4, 4, 5))
     masters = chance.choice((1, 3, 3)) if nodes > 2 else 1
-    shape = chance.choices(list(Shape), (4, 3, 2, 1, 2))[0]
+    shape = chance.choices(list(Shape), (4, 3, 2, 1, 2, 3, 3, 2))[0]
     names = chance.choices(list(EVENTS), [weight for weight, _ in EVENTS.values()], k=chance.randint(2, 6))
     steps = [
         Step(round(chance.choice(_GAPS) * chance.uniform(0.5, 1.1), 2), name, *map(chance.choice, (_ROLES, _DURATIONS)))
         for name in names
     ]
-    return World(nodes, masters, shape.value, chance.choice((0, 0, 2, 3)), seed), steps
+    zones, has_front_end = chance.choice((0, 0, 2, 3)), chance.random() < 0.4
+    return World(nodes, masters, shape.value, zones, seed, chance.choice(_rules_for(shape)).value, has_front_end), steps
+
+
+def _rules_for(shape: Shape) -> list[Rule]:
+    """Several Pods on one node cannot share a host port, and a template names the node of only one claim."""
+    unfit = {Rule.HOST_PORT: shape in (Shape.SHARED, Shape.QUORUM), Rule.NODE_NAME: shape is Shape.QUORUM}
+    rules = [rule for rule in Rule if not unfit.get(rule) and shape is not Shape.TWO_LARGE]
+    return [*[Rule.NONE] * 4, *rules]
 
 
 def run_history(world: World, steps: Sequence[tuple]) -> Ledger:
@@ -66,7 +76,11 @@ async def _run(world: World, steps: list[Step], folder: Path) -> Ledger:
 
     async with simulation.running():
         try:
-            await tick_until(lambda: not ledger.unfinished(), 60)
+            await tick_until(lambda: not ledger.unfinished(), _START_SECONDS)
+            if world.rule == Rule.NODE_NAME:
+                ledger.pin()
+                pinned = monotonic() + 10
+                await tick_until(lambda: monotonic() > pinned and not ledger.unfinished(), _START_SECONDS)
             happening = simulation.tasks.create_task(_happen(simulation, ledger, steps))
             await tick_until(happening.done, 2 * _RECOVERY_SECONDS)
             calm = monotonic() + 10  # for the requests that are still on their way
@@ -87,7 +101,7 @@ async def _happen(simulation: Simulation, ledger: Ledger, steps: list[Step]) -> 
     async def happen(number: int, step: Step) -> None:
         node = events.node_for(step.role)
         events.is_calm = monotonic() > max(ends.values(), default=-math.inf) + _CALM_SECONDS
-        ends[number], ledger.promises = math.inf, {}
+        ends[number], ledger.promises, ledger.front_end_promise = math.inf, {}, None
         ledger.note(f"{step.event} {node} ({step.role}) for {step.seconds} s")
         await EVENTS[step.event][1](events, node, step.seconds)
         ledger.note(f"end of {step.event} {node}")

@@ -5,7 +5,7 @@ import math
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from cluster.api.resources import CONFIG_MAPS, NODES
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import Reason, Record, survival_of
@@ -21,7 +21,7 @@ from tests.federations.simulated.data_sites import workload_of
 from tests.replicas.machines import Host, volumes_of
 from tests.replicas.network import API
 from tests.replicas.simulation import Simulation
-from tests.replicas.worlds import APPLICATION, Shape, twin
+from tests.replicas.worlds import APPLICATION, FRONT_END, TWIN, Shape, twin
 
 TWO_WRITERS = "there are two writers"
 WORSE_THAN_TWIN = "the application has stopped, while its twin has stayed up"
@@ -29,13 +29,16 @@ NO_CAUSE = "a node is given up without an unannounced silence"
 UNSTATED_LOSS = "a write is missing that is not after the stated time"
 DESTROYED = "a write is neither in the claim nor in a retained one"
 FALSE_PROMISE = "the condition was True, and the application has not come back in time"
+WRONG_PLACE = "the condition is True, although the Pods could not run on the replica's node"
+FRONT_END_STAYS = "the front end has not left its dead node in time"
 NOT_RECOVERED = "the application has not recovered after all faults"
 FULL_TRANSFER = "a node that has an earlier copy gets all files again"
 
 _ALONE_SECONDS, _NOTICE_SECONDS = 12, 15
 """A lease outlasts the first without any party. The controller may act on a silence for the second after its end."""
 _TWIN_SECONDS = 3
-_GOOD = {Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER}
+_GOOD = {Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER, Reason.WAITS_FOR_PEERS}
+_STUCK = {Reason.POD_CANNOT_MOVE}
 
 
 class Violation(AssertionError):
@@ -60,6 +63,10 @@ class Ledger:
         """The node on which each volume is in use."""
         self.promises: dict[str, tuple[str, float]] = {}
         """The node that each volume must have left, and by when."""
+        self.front_end_promise: tuple[str, float] | None = None
+        self.pinned = ""
+        """The node that the application's template names."""
+        self._wrong_since: dict[str, float] = {}
         self.excused: dict[str, float] = defaultdict(lambda: -math.inf)
         """Until when each node may stop the application, or lose it."""
         self.lost_disks: dict[str, float] = {}
@@ -97,6 +104,48 @@ class Ledger:
     def promise(self, volumes: list[str], node: str, time: float) -> None:
         self.counts["promises"] += len(volumes)
         self.promises |= dict.fromkeys(volumes, (node, time))
+
+    def pin(self) -> None:
+        self.pinned = next(iter(self.records.values())).node
+        self._simulation.change_templates(nodeName=self.pinned)
+        self.restart_pods()
+
+    def restart_pods(self) -> None:
+        """Note that a person causes the application's Pods to be deleted."""
+        pods = (pod for pod in self._simulation.member.objects(PODS) if workload_of(pod) == APPLICATION)
+        self.deleted_pods.update(pod["metadata"]["uid"] for pod in pods)
+
+    def front_ends(self) -> set[str]:
+        """Return the nodes on which one runs."""
+        pairs = ((name, each) for name, host in self._hosts.items() for each in host.processes.values())
+        return {name for name, process in pairs if workload_of(process.pod) == FRONT_END}
+
+    def _may_move(self, volume: str, node: str) -> bool:
+        """Return whether the volume's Pods could run on the node after their own one has died, by the world's rules."""
+        world, own = self._simulation.world, self.records[volume]
+        if world.shape == Shape.TWO_LARGE and world.cpus_of(node) < 18:
+            others = (each for name, each in self.records.items() if name != volume and name in self._promising())
+            return not any(
+                each.node == node or (each.node, each.replica) == (own.node, node) for each in others
+            ) and not any(name != volume and place == node for name, place in self.writers.items())
+        return node != own.node and node in world.homes and self.pinned in ("", node)
+
+    def _promising(self) -> set[str]:
+        """Return the volumes whose claims have the condition True."""
+        conditions = ((claim["spec"].get("volumeName"), survival_of(claim)) for claim in self._simulation.claims())
+        return {volume for volume, each in conditions if each and each.reason == Reason.REPLICATED}
+
+    def _check_predictions(self) -> None:
+        now, known = monotonic(), self._wrong_since if self._simulation.has_leader else {}
+        records = ((volume, self.records[volume]) for volume in self._promising() & self.records.keys())
+        wrong = (volume for volume, record in records if not self._may_move(volume, record.replica))
+        self._wrong_since = {volume: known.get(volume, now) for volume in wrong}
+        if late := [volume for volume, since in self._wrong_since.items() if now > since + _NOTICE_SECONDS]:
+            raise Violation(WRONG_PLACE, late)
+        if self.front_end_promise and self.front_ends() - {self.front_end_promise[0]}:
+            self.counts["front ends"], self.front_end_promise = self.counts["front ends"] + 1, None
+        if self.front_end_promise and now > self.front_end_promise[1]:
+            raise Violation(FRONT_END_STAYS, self.front_end_promise[0])
 
     def _changed(self, change: Change) -> None:
         if change.place[1] == CLAIMS.plural:
@@ -137,6 +186,8 @@ class Ledger:
         self._write(running)
         self._compare_with_twins(running)
         self._check_transfers()
+        self._check_predictions()
+        self._note_change("front end", sorted(self.front_ends()))
         self._note_change("runs", sorted(f"{name_of(process.pod)} on {host.name}" for host, process in running))
         self.promises = {
             name: each for name, each in self.promises.items() if self.writers.get(name, each[0]) == each[0]
@@ -186,10 +237,10 @@ class Ledger:
     def _compare_with_twins(self, running: list[tuple[Host, Process]]) -> None:
         for host, process, twins in self._running:
             is_excused = monotonic() <= self.excused[host.name] or process.pod["metadata"]["uid"] in self.deleted_pods
-            if not is_excused and not any(process is each for _, each in running):
+            if not (is_excused or process.is_job) and not any(process is each for _, each in running):
                 self._stops += [(monotonic(), host, each) for each in twins]
         self._running = [
-            (host, process, [each for each in host.processes.values() if workload_of(each.pod) != APPLICATION])
+            (host, process, [each for each in host.processes.values() if workload_of(each.pod).startswith(TWIN)])
             for host, process in running
         ]
         self._stops = [stop for stop in self._stops if any(stop[2] is each for each in stop[1].processes.values())]
@@ -222,7 +273,10 @@ class Ledger:
             volume, survival = claim["spec"].get("volumeName"), survival_of(claim)
             if volume not in self.writers or (record := self.records.get(volume)) is None:
                 return f"claim {name_of(claim)} is not in use"
-            if survival is None or survival.reason not in _GOOD or not record.replica:
+            has_place = any(self._may_move(volume, node) for node in self._hosts if node != record.node)
+            if survival and not has_place and survival.reason == Reason.NO_OTHER_NODE:
+                continue
+            if survival is None or survival.reason not in (_GOOD if has_place else _STUCK) or not record.replica:
                 return f"claim {name_of(claim)} has the condition {survival}"
             has_old_term = any(term.is_revoked or term.node != record.node for term in record.terms)
             if record.others != (record.replica,) or has_old_term or record.outcomes:

@@ -1,15 +1,20 @@
-"""The bounds of the search, and mistakes that it has to find when they are put in."""
+"""The bounds of the search, and mistakes that it or the histories have to find when they are put in."""
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 from unittest import mock
 
 from msgspec.structs import replace
 
+from cluster.controller_manager.replicas import stateless_pods, users
+from cluster.controller_manager.replicas.fit import Fit
+from cluster.data.applications.scheduling.one_node import NodeTrial
 from cluster.data.replicas import decision, promotion, takeover
 from tests.replicas import interleavings
+from tests.replicas.histories import draw, run_history
 from tests.replicas.interleavings import Bounds, Renewal, Search, _promises
+from tests.replicas.ledger import Violation
 
 PROMOTION = Bounds(("healthy", "silent"))
 SWITCH = Bounds(("healthy", "drained"), terms=0, revisions=2)
@@ -63,3 +68,40 @@ MISTAKES = {
     "a volume is opened without a new revision": Mistake(Search, "revise", lambda _, *same: same, SWITCH),
     "a volume is opened with any token": Mistake(Search, "open", _opens_with_any_token, SWITCH),
 }
+
+
+def _without_node_names(trial, pod, as_pending=NodeTrial._as_pending):
+    return as_pending(trial, pod | {"spec": pod["spec"] | {"nodeName": None}})
+
+
+def _only_present_pods(claims, pods, workloads, admission, successors_of=users.successors_of):
+    return successors_of(claims, pods, workloads if pods else (), admission)
+
+
+def _only_silence(group, facts, why_lost=promotion.why_lost):
+    return "" if facts.node(group.node).has_answered else why_lost(group, facts)
+
+
+IN_HISTORIES = {
+    "nodeName is ignored": [(NodeTrial, "_as_pending", _without_node_names)],
+    "an idle claim fits everywhere": [
+        (users, "successors_of", _only_present_pods),
+        (Fit, "suits_all", lambda *_: True),
+    ],
+    "only a silent node is lost": [(promotion, "why_lost", _only_silence)],
+    "front ends stay": [(stateless_pods, "may_leave", lambda *_: False)],
+}
+"""The patches of each mistake that the generated histories have to find."""
+
+
+def first_failure(name: str, seeds: Iterable[int]) -> tuple[int, str] | None:
+    """Return the first seed whose history breaks a rule with this mistake, and that rule."""
+    with contextlib.ExitStack() as exits:
+        for patch in IN_HISTORIES[name]:
+            exits.enter_context(mock.patch.object(*patch))
+        for seed in seeds:
+            try:
+                run_history(*draw(seed))
+            except Violation as violation:
+                return seed, violation.rule
+    return None

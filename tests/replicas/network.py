@@ -26,6 +26,7 @@ from cluster.waiting import Wait
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.store import Change, place_of
 from tests.federations.simulated.data_sites import _serve
+from tests.replicas import pod_writes
 from tests.replicas.disks import Copy
 from tests.replicas.machines import Host
 
@@ -179,8 +180,17 @@ class Client(ApiClient):
         if "/proxy/hanse/" in path:
             serve = partial(self._network.proxy, path, partial(_kubelet, method, params or {}, body))
         else:
-            serve = partial(_serve, self._network.member, method, path, params=params, body=body, **arguments)
+            serve = partial(self._serve, method, path, body, params=params, **arguments)
         return await self._network.send(self._place, API, serve)
+
+    async def _serve(self, method: str, path: str, body: bytes | None, **arguments) -> bytes:
+        member = self._network.member
+        if path.endswith("/binding"):
+            pod_writes.bind(member, msgspec.json.decode(body))
+            return b"{}"
+        if method == "POST" and path.endswith("/pods"):
+            body = msgspec.json.encode(await pod_writes.admit(member, path.split("/")[4], msgspec.json.decode(body)))
+        return await _serve(member, method, path, body=body, **arguments)
 
     async def wait_return(self, _known: int, seconds: float) -> None:
         await asyncio.sleep(min(seconds, 2.0))
@@ -189,12 +199,15 @@ class Client(ApiClient):
         self, resource: Resource, *, resource_version: str, field_selector: str = "", on_open: Callable, **_: object
     ) -> AsyncIterator[WatchEvent]:
         """Events wait while the link is cut."""
-        network, name, place = self._network, field_selector.removeprefix("metadata.name="), place_of(resource)
+        network, place = self._network, place_of(resource)
+        matches = network.member.api.matches(resource, {"fieldSelector": field_selector}) or (lambda _: True)
         store, restores, pending, news = network.member.api.store, network.restores, deque[Change](), asyncio.Event()
 
         def notify(change: Change) -> None:
-            if change.place == place and name in ("", change.stored.key.name):
+            if change.place == place and matches(change.stored):
                 pending.append(change)
+            elif change.place == place and change.old is not None and matches(change.old):
+                pending.append(change._replace(type="DELETED"))
             if pending or restores != network.restores:
                 news.set()
 

@@ -1,45 +1,74 @@
-"""One cluster in virtual time: the real controller of replicated volumes, real fencing, and stand-ins for the rest."""
+"""One cluster in virtual time: the real controllers, scheduler and fencing, and stand-ins for disks and containers."""
 
 import asyncio
 import contextlib
 import random
 from collections import Counter
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
+from unittest import mock
 
-from cluster.api.resources import CONFIG_MAPS, LEASES, NODES, Resource
+from cluster.api.resources import CONFIG_MAPS, LEASES, NODE_LEASE_NAMESPACE, NODES, PODS, REPLICA_SETS, Resource
 from cluster.api.storage import replicas, volume_problems
 from cluster.api.storage.local_volumes import host_of_volume
-from cluster.clock import monotonic
-from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
-from cluster.controller_manager.replicas.controller import ReplicaController
+from cluster.clock import monotonic, utc_now
+from cluster.controller_manager.context import ManagerSettings
+from cluster.controller_manager.manager import run_controllers
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import CLAIMS
-from cluster.machinery.objects import Key, Object, annotations_of, is_being_deleted, key_of, name_of
-from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
+from cluster.machinery.objects import (
+    Key,
+    Object,
+    annotations_of,
+    controller_of,
+    has_condition,
+    is_being_deleted,
+    key_of,
+    name_of,
+)
+from cluster.machinery.timestamps import format_micro_time
+from cluster.scheduler import scheduler
+from cluster.scheduler.cycle import Cycle
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities
-from tests.federations.simulated.data_nodes import NOT_READY, Nodes
+from tests.federations.simulated.data_nodes import Nodes
 from tests.federations.simulated.data_restic import Storage
 from tests.replicas.disks import Directory
 from tests.replicas.machines import Host, files_in_memory
 from tests.replicas.network import API, LEADER, Client, Network, address_of
-from tests.replicas.worlds import NAMESPACE, REPLICATED_CLASS, World, application
+from tests.replicas.worlds import NAMESPACE, REPLICATED_CLASS, World, application, classes, neighbours
 
-ELECTION_SECONDS, _RENEWAL_SECONDS = 17.0, 10.0
+ELECTION_SECONDS, _RENEWAL_SECONDS, _HEARTBEAT_SECONDS = 17.0, 10.0, 10.0
+_CONTROLLERS = "volume-replica,deployment,replicaset,statefulset,job,cronjob,node-lifecycle,taint-eviction,podgc"
 
 
 class ControlPlane(Nodes):
-    """Everything but the controller of replicated volumes."""
+    """The writes of people and of kubelets, the provisioner, and the deletion of objects without an owner."""
 
-    def __init__(self, member: FakeMember, storage: Storage, network: Network, seed: int) -> None:
+    def __init__(self, member: FakeMember, storage: Storage, network: Network) -> None:
         super().__init__(member, storage)
-        self._network, self._chance = network, random.Random(seed)
+        self._network = network
 
-    def create(self, kind: Resource, metadata: Object, **fields: object) -> Object:
-        """Nothing reads the heartbeats."""
-        return {} if kind is LEASES else super().create(kind, metadata, **fields)
+    def reconcile(self) -> None:
+        if self._is_behind:
+            self._is_behind = False
+            self._collect_garbage()
+            self._protect_claims()
+            self._bind_claims()
+
+    def _collect_garbage(self) -> None:
+        for kind in (REPLICA_SETS, PODS):
+            for obj in self._member.objects(kind):
+                if (owner := controller_of(obj)) and not self._exists(owner, key_of(obj).namespace):
+                    self.delete(kind, obj)
+
+    def report_heartbeat(self, name: str) -> None:
+        spec = {"leaseDurationSeconds": 40, "renewTime": format_micro_time(utc_now())}
+        self.create(LEASES, {"name": name, "namespace": NODE_LEASE_NAMESPACE}, spec=spec)
+        if has_condition(self._member.get(NODES, name), "Ready", "Unknown"):
+            self._set_ready(name, "True", "KubeletReady", "kubelet is posting ready status")
 
     def provision(self, claim: Object, node: str = "") -> bool:
         if not self._network.is_open(API, node) or not super().provision(claim, node):
@@ -55,9 +84,12 @@ class ControlPlane(Nodes):
             self.change(VOLUMES, volume, "metadata", labels={replicas.REPLICATED: "true"})
         return True
 
+    def set_cpus(self, name: str, cpus: int) -> None:
+        node = self._member.get(NODES, name)
+        self.change(NODES, node, "status", allocatable=node["status"]["allocatable"] | {"cpu": str(cpus)})
+
     def report_shutdown(self, name: str) -> None:
         self._set_ready(name, "False", "KubeletNotReady", "node is shutting down")
-        self.taint(name, NOT_READY, "NoSchedule", "NoExecute")
 
     def report_disk(self, host: Host) -> None:
         node = self._member.get(NODES, host.name)
@@ -71,7 +103,6 @@ class ControlPlane(Nodes):
         status["addresses"] = [{"type": "InternalIP", "address": address_of(host.name)}]
         self.change(NODES, self._member.get(NODES, host.name), "status", **status)
         self._set_ready(host.name, "True", "KubeletReady", "kubelet is posting ready status")
-        self.taint(host.name, NOT_READY)
 
 
 class Simulation:
@@ -80,7 +111,7 @@ class Simulation:
         self.world, self.member, self._storage = world, FakeMember("cluster", behaves), Storage(folder)
         self.store, self.masters = self.member.api.store, world.names[: world.masters]
         self.network = Network(self.member, lambda: self.has_api, random.Random(world.seed))
-        self.plane, self.hosts = ControlPlane(self.member, self._storage, self.network, world.seed), self.network.hosts
+        self.plane, self.hosts = ControlPlane(self.member, self._storage, self.network), self.network.hosts
         self.faults = Counter[tuple[str, str]]()
         """By kind and place. Several events can have the same effect."""
         self.leader, self._leading = self.masters[0], None
@@ -88,16 +119,27 @@ class Simulation:
         """With the nodes on which the provisioner has yet to delete them."""
         self.has_api, self._elected_at, self._api_seen = True, 0.0, 0.0
         self._registered: dict[str, str] = {}
+        self._heartbeats: dict[str, float] = {}
         self.tasks: asyncio.TaskGroup
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        with self.network.installed(), files_in_memory():
+        chance = random.Random(self.world.seed)
+        with (
+            self.network.installed(),
+            files_in_memory(),
+            mock.patch.object(scheduler, "Cycle", partial(Cycle, rng=chance)),
+            mock.patch.object(random, "choices", chance.choices),  # generated names
+        ):
             async with asyncio.TaskGroup() as self.tasks:
                 for name in self.world.names:
                     self.hosts[name] = Host(name, self.member, self._storage, Client(self.network, name))
                 self.follow_faults()
-                for each in application(self.world.shape):
+                for kind, name, fields in classes(self.world):
+                    self.plane.create(kind, {"name": name}, **fields)
+                for kind, name, spec in neighbours(self.world):
+                    self.plane.create(kind, {"name": name, "namespace": NAMESPACE, "labels": {"rival": ""}}, spec=spec)
+                for each in application(self.world.shape, self.world.rule):
                     self.create(*each)
                 yield
                 failed = [task for task in self.network.late if task.done()]
@@ -106,9 +148,25 @@ class Simulation:
         for task in failed:
             task.result()
 
+    @property
+    def has_leader(self) -> bool:
+        return self.has_api and self._leading is not None
+
     def create(self, kind: Resource, name: str, spec: Object) -> None:
         if self.store.get(kind, Key(NAMESPACE, name)) is None:
             self.plane.create(kind, {"name": name, "namespace": NAMESPACE}, spec=spec)
+
+    def workloads(self) -> list[tuple[Resource, Object]]:
+        """Return the application's."""
+        kinds = ((kind, name) for kind, name, _ in application(self.world.shape) if kind is not CLAIMS)
+        return [(kind, self.member.get(kind, name, NAMESPACE)) for kind, name in kinds]
+
+    def change_templates(self, **fields: object) -> None:
+        """Set fields of the application's Pod specs, which begins a rollout."""
+        for kind, workload in self.workloads():
+            spec = workload["spec"]["jobTemplate"]["spec"] if "jobTemplate" in workload["spec"] else workload["spec"]
+            spec["template"]["spec"] |= fields
+            self.member.put(kind, workload)
 
     def records(self) -> dict[str, replicas.Record]:
         return replicas.records_in(self.member.get(CONFIG_MAPS, replicas.NAME, replicas.NAMESPACE))
@@ -149,6 +207,9 @@ class Simulation:
         self._storage.silent_nodes = self.hosts.keys() - reporting
         for name in reporting:
             self._register(self.hosts[name])
+            if monotonic() >= self._heartbeats.get(name, 0.0):
+                self._heartbeats[name] = monotonic() + _HEARTBEAT_SECONDS
+                self.plane.report_heartbeat(name)
             if ("disk", name) in self.faults:
                 self.plane.report_disk(self.hosts[name])
         if self.has_api:
@@ -174,10 +235,8 @@ class Simulation:
 
     def _register(self, host: Host) -> None:
         if self.store.get(NODES, Key("", host.name)) is None:
-            labels = {CONTROL_PLANE_LABEL: ""} if host.name in self.masters else {}
-            if self.world.zones:
-                labels[ZONE_LABEL] = f"zone-{self.world.names.index(host.name) % self.world.zones}"
-            self.plane.add_node(host.name, **labels)
+            self.plane.add_node(host.name, **self.world.labels_of(host.name))
+            self.plane.set_cpus(host.name, self.world.cpus_of(host.name))
         elif self._registered.get(host.name) == host.boot_id:
             return
         self._registered[host.name] = host.boot_id
@@ -195,9 +254,6 @@ class Simulation:
 
     async def _lead(self) -> None:
         client = Client(self.network, LEADER)
-        context = Context(client, SharedInformers(client), ManagerSettings())
-        controller = ReplicaController(context)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(context.informers.run())
-            await context.informers.wait_synced()
-            await controller.run()
+            tasks.create_task(run_controllers(client, ManagerSettings(), wanted=_CONTROLLERS, own_accounts=False))
+            await scheduler.Scheduler(client).run()

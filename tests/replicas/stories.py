@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from cluster.api.storage.replicas import Reason, survival_of
+from cluster.api.storage.replicas import Reason, Record, survival_of
 from tests.fakes import virtual_time
 from tests.federations.simulated.repeatable import repeatable
 from tests.replicas.simulation import Simulation
@@ -20,6 +20,16 @@ class Cluster(Simulation):
             if condition():
                 return
         pytest.fail(str(self.records()))
+
+    async def wait(self, seconds: int) -> None:
+        for _ in range(seconds):
+            await self.until(lambda: True)
+
+    async def replicated(self) -> Record:
+        """Return the record of the only volume, once it would survive its node."""
+        await self.until(lambda: self.reason() == Reason.REPLICATED)
+        [record] = self.records().values()
+        return record
 
     def reason(self) -> str:
         return next((survival.reason for survival in map(survival_of, self.claims()) if survival), "")

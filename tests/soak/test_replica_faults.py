@@ -11,7 +11,7 @@ from tests.replicas import ledger
 from tests.replicas.histories import draw, run_history
 from tests.replicas.interleavings import Search
 from tests.replicas.kept import SLOW, run_kept
-from tests.replicas.mistakes import DEEP, MISTAKES, PROMOTION
+from tests.replicas.mistakes import DEEP, IN_HISTORIES, MISTAKES, PROMOTION, first_failure
 from tests.replicas.worlds import World
 from tests.seeds import seeds
 
@@ -41,6 +41,12 @@ def test_a_kept_history(name):
 def test_a_history_notices_a_missing_safeguard(rule, patch, event):
     with mock.patch.object(*patch), pytest.raises(ledger.Violation, match=rule):
         run_history(World(4, 3), [(25, event, "source", 45)])
+
+
+@pytest.mark.parametrize("name", IN_HISTORIES)
+def test_the_generated_histories_find_a_mistake(name):
+    seed, _ = first_failure(name, range(400))
+    run_history(*draw(seed))
 
 
 @pytest.mark.parametrize("name", BOUNDS)

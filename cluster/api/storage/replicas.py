@@ -61,12 +61,15 @@ class Reason(StrEnum):
     ON_ONLY_MASTER = "OnOnlyMaster"
     REPLICA_ON_ONLY_MASTER = "ReplicaOnOnlyMaster"
     NOT_FENCED = "NotFenced"
+    WAITS_FOR_PEERS = "WaitsForPeers"
     SWITCHING = "Switching"
     PROMOTING = "Promoting"
     WAITING_FOR_NODE = "WaitingForNode"
 
 
-CAN_SWITCH = frozenset({Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER, Reason.NOT_FENCED})
+CAN_SWITCH = frozenset(
+    {Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER, Reason.NOT_FENCED, Reason.WAITS_FOR_PEERS}
+)
 """With these reasons, the replica is current, and a drain moves the claim to it."""
 
 

@@ -19,7 +19,10 @@ from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.replicas import objects
 from cluster.controller_manager.replicas.fit import Fit
+from cluster.controller_manager.replicas.images import Images
 from cluster.controller_manager.replicas.lookout import Lookout
+from cluster.controller_manager.replicas.stateless_pods import StatelessPods
+from cluster.controller_manager.replicas.users import Users
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.controller_manager.volumes.replica_records import readable_records, records_informer
@@ -63,8 +66,9 @@ class ReplicaController:
         self._pods.add_index(_BY_CLAIM, lambda pod: list(map(str, claim_keys(pod, ephemeral=False))))
         self._controller = Controller("volume-replicas", self._reconcile, workers=1)
         self._writer, self._passes = RecordWriter(context.client, self._take_records), Passes()
-        self._lookout, self._jobs = Lookout(context.client, self._nodes, self._wake), Jobs(self._wake)
-        self._fit = Fit(context, self._lookout)
+        self._lookout, self._jobs = Lookout(context, self._wake), Jobs(self._wake)
+        self._users, self._stateless = Users(context, self._lookout), StatelessPods(context, self._lookout, self._wake)
+        self._fit, self._images = Fit(context, self._users), Images(context, self._users)
         self._stored: Object = {}
         """The newest known version of the ConfigMap."""
         self._records: dict[str, Record] = {}
@@ -117,8 +121,11 @@ class ReplicaController:
         groups = list(groups_of({name: self._member(name, record) for name, record in records.items()}))
         self._keep_progress(groups)
         sources = {group.node for group in groups if group.claims}
+        sources |= self._stateless.suspects(is_enabled=bool(sources))
         self._lookout.look(self._tasks, sources, {node for group in groups for node in (group.node, *group.others)})
-        self._fit.forget_old()
+        self._users.follow(groups)
+        self._fit.follow(groups)
+        self._images.keep_only(groups)
         load = Counter(node for record in records.values() for node in (record.node, *record.others))
         changes: list[Mapping[str, Record | None]] = [{name: record} for name, record in self._new_records()]
         undecided = set[str]()
@@ -135,9 +142,10 @@ class ReplicaController:
             else:
                 wanted |= {(kind, group.names): job for kind, job in self._jobs_for(group, facts, decision)}
         self._jobs.update(self._tasks, wanted, undecided)
+        self._stateless.follow(self._tasks, groups, partial(self._facts, load=load))
         if changes:
             await self._store(records, changes)
-        return Requeue(_ROUND_SECONDS) if groups or changes else None
+        return Requeue(_ROUND_SECONDS) if groups or changes or self._stateless.is_busy else None
 
     async def _store(self, before: Mapping[str, Record], changes: list[Mapping[str, Record | None]]) -> None:
         """Store each group's change in one write, unless that group's records have changed since the decision."""
@@ -208,8 +216,10 @@ class ReplicaController:
             now=utc_now(),
             node=self._lookout.node,
             nodes=self._lookout.nodes,
-            obstacle=partial(self._fit.obstacle, group),
-            peers=partial(self._fit.peers, group),
+            obstacle=lambda node: self._fit.obstacle(group, node) or self._images.obstacle(group, node),
+            suits_all=partial(self._fit.suits_all, group),
+            may_store=partial(self._fit.may_store, group),
+            peers=partial(self._users.peers, group),
             load=load,
             are_most_nodes_silent=self._lookout.are_most_nodes_silent,
             complete_until=min(times) if group.replica and len(times) == len(own) else None,
@@ -221,6 +231,10 @@ class ReplicaController:
             pinned={node for each in own for node, count in each.deletions.items() if count >= _MOST_DELETIONS},
             new_term=f"replica-{SHORT_MARK}{secrets.token_hex(6)}",
         )
+
+    def _fitting_nodes(self, group: Group) -> list[str]:
+        usable = (node.name for node in self._lookout.nodes() if node.is_usable and node.name != group.node)
+        return [node for node in usable if not self._fit.obstacle(group, node)]
 
     def _jobs_for(self, group: Group, facts: Facts, decision: Decision) -> Iterator[tuple[str, Job]]:
         work = Work(
@@ -243,9 +257,9 @@ class ReplicaController:
             jobs[_SURVEY] = Job(decision.to_survey, work, partial(directories.survey, work, decision.to_survey))
         if any(corrections := objects.corrections_for(group, facts, decision)):
             jobs[FOLLOW] = Job(group.node, work, partial(objects.correct, work, corrections))
-        replica = self._nodes.get(Key("", group.replica)) if facts.node(group.replica).is_usable else None
-        if replica is not None and (images := objects.images_to_pull(group, replica)):
-            jobs[IMAGES] = Job((group.replica, images), work, partial(objects.pull, work, images), retry_seconds=60.0)
+        if facts.node(group.replica).is_usable and (pulls := self._images.missing(group, group.replica)):
+            pull = partial(self._images.pull, work, partial(self._fitting_nodes, group))
+            jobs[IMAGES] = Job((group.replica, pulls), work, pull, retry_seconds=60.0)
         if conditions := _conditions(group, decision, facts.complete_until, facts.now):
             jobs[_REPORT] = Job(None, work, partial(objects.write_conditions, work, conditions))
         for kind, job in jobs.items():

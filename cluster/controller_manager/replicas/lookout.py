@@ -6,12 +6,12 @@ import math
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 
-from cluster.api.resources import NODES
+from cluster.api.resources import LEASES, NODES
 from cluster.api.storage.replicas import RENEWAL, RENEWED_AT, is_shutting_down
 from cluster.api.storage.volume_problems import Reason, problems_of
-from cluster.client.informer import Informer
-from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
+from cluster.controller_manager.context import Context
+from cluster.controller_manager.replicas.control_plane import ControlPlane, read_control_plane
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
 from cluster.data.copies.instant.copies import Unavailable
 from cluster.data.copies.instant.node_copies import NodeCopies
@@ -24,7 +24,7 @@ from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import OUT_OF_SERVICE
 from cluster.maintenance.cordons import CORDONED_FOR, LEAVING
 from cluster.net.node_addresses import node_ips
-from cluster.settings import CONTROL_PLANE_LABEL, ZONE_LABEL
+from cluster.settings import ZONE_LABEL
 
 log = logging.getLogger(__name__)
 
@@ -49,8 +49,9 @@ class _Contact:
 class Lookout:
     """Call `look` before each round of decisions."""
 
-    def __init__(self, client: ApiClient, nodes: Informer, on_news: Callable[[], None]) -> None:
-        self._client, self._nodes, self._on_news = client, nodes, on_news
+    def __init__(self, context: Context, on_news: Callable[[], None]) -> None:
+        self._client, self._nodes, self._on_news = context.client, context.informers.of(NODES), on_news
+        self._leases = context.informers.of(LEASES)
         self._contacts: dict[str, _Contact] = {}
         self._marks: dict[str, tuple[str, float]] = {}
         """The last mark of each node, and when it was first seen."""
@@ -61,8 +62,7 @@ class Lookout:
         """When each node was first seen to be unusable, and to have a failed disk."""
         self._known: dict[str, NodeFacts] = {}
         """Those of this round."""
-        self._masters: dict[str, bool] = {}
-        """Whether each one is up."""
+        self._control_plane = ControlPlane({}, {})
         self._outage = -math.inf
         self.are_most_nodes_silent = False
 
@@ -70,8 +70,7 @@ class Lookout:
         """Keep asking the nodes that have volumes, and a sample of all while one of the `sources` is silent."""
         now, self._known = monotonic(), {}
         nodes = {name_of(node): node for node in self._nodes.list() if has_kubelet(node)}
-        masters = [node for node in self._nodes.list() if CONTROL_PLANE_LABEL in labels_of(node)]
-        self._masters = {name_of(node): is_ready(node) and not is_shutting_down(node) for node in masters}
+        self._control_plane = read_control_plane(self._nodes.list(), self._leases.list("kube-system"))
         has_doubt = not all(self._has_answered(name, now) for name in sources)
         sample = sorted(nodes)[:: math.ceil(len(nodes) / _SAMPLE) or 1] if has_doubt else []
         involved = {*sources, *others}
@@ -118,8 +117,6 @@ class Lookout:
         boot_id = (status.get("nodeInfo") or {}).get("bootID", "")
         if self._boots.setdefault(name, (boot_id, -math.inf))[0] != boot_id:
             self._boots[name] = boot_id, now
-        is_master = CONTROL_PLANE_LABEL in labels_of(node)
-        others_up = sum(is_up for other, is_up in self._masters.items() if other != name)
         mark_age = now - max(self._note_mark(node)[1], self._boots[name][1])
         failures = (problem.message for problem in problems_of(node) if problem.reason == Reason.DISK_FAILING)
         return NodeFacts(
@@ -134,8 +131,8 @@ class Lookout:
             is_in_maintenance=is_cordoned and CORDONED_FOR in annotations_of(node),
             is_leaving=is_cordoned and LEAVING in annotations_of(node),
             is_out_of_service=any(taint["key"] == OUT_OF_SERVICE for taint in spec.get("taints") or ()),
-            is_needed_by_api=is_master and len(self._masters) < 3,
-            is_needed_for_quorum=is_master and 2 * others_up <= len(self._masters),
+            is_needed_by_api=self._control_plane.always_needs(name),
+            is_needed_for_quorum=self._control_plane.needs_now(name),
             has_answered=has_answered,
             unanswered=unanswered,
             answered=now - contact.answering_since if contact and has_answered else 0.0,

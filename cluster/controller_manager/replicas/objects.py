@@ -1,6 +1,5 @@
 """Make the PersistentVolumes, Pods and claims of a group follow its records. Requests raise BackupError or ApiError."""
 
-import asyncio
 import datetime as dt
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
@@ -22,11 +21,8 @@ from cluster.api.storage.replicas import (
 )
 from cluster.controller_manager.pods import condition
 from cluster.data.applications.changes.claims import VOLUMES
-from cluster.data.copies.pods.images import missing_images, pull_images, pulls_for
-from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS
 from cluster.data.replicas.arrival import volume_change
-from cluster.data.replicas.condition import IMAGES
 from cluster.data.replicas.decision import Decision
 from cluster.data.replicas.evictions import are_writes_copied, must_stay
 from cluster.data.replicas.facts import Facts
@@ -36,7 +32,7 @@ from cluster.data.replicas.promotion import waiver_of
 from cluster.data.replicas.work import Work
 from cluster.data.safeguards import Safeguard
 from cluster.machinery.objects import Key, Object, annotations_of, controller_of, is_being_deleted, key_of, name_of
-from cluster.machinery.status_errors import ApiError, Conflict, NotFound
+from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.wording import printable
 
@@ -44,8 +40,6 @@ _REPORT_INTERVAL = dt.timedelta(seconds=15)
 """How often the time of a replica is written. A new leader knows nothing more recent."""
 _MAX_MESSAGE = 1024
 _AGE = " At the last check, the replica"
-_PULLED_SECONDS = 600.0
-"""A Node lists only its largest images, and lists a new one late."""
 
 
 class Deletion(NamedTuple):
@@ -197,28 +191,3 @@ async def write_conditions(work: Work, conditions: dict[str, Object]) -> None:
         namespace, name = key_of(claim := work.group.claims[volume])
         change = {"metadata": {"uid": claim["metadata"]["uid"]}, "status": {"conditions": [entry]}}
         await work.client.patch(CLAIMS, name, change, namespace=namespace, patch_type="strategic", subresource="status")
-
-
-def images_to_pull(group: Group, node: Object) -> tuple[str, ...]:
-    """Return the images of the group's Pods that the replica's node lacks. Pure."""
-    pulls = (each for pod in group.wanted_pods for each in pulls_for(pod["spec"]))
-    return tuple(sorted({image for each in pulls for image in missing_images(node, each.images)}))
-
-
-async def pull(work: Work, images: tuple[str, ...]) -> None:
-    """Let the replica's node pull images, so that a promotion does not wait for a registry."""
-    group, pulls = work.group, set()
-    for pod in group.wanted_pods:  # the cache lacks their pull policies
-        whole = await work.client.get(PODS, name_of(pod), namespace=group.key.namespace)
-        for own in pulls_for(whole["spec"]):
-            pulls.add(own._replace(images=tuple(image for image in own.images if image in images)))
-    for each in pulls:
-        try:
-            why = await pull_images(work.client, group.key, group.replica, each) if each.images else ""
-        except ApiError as error:
-            why = f"cannot run the Pod that pulls images: {error}"
-        if why:
-            raise BackupError(f"it {why}")
-    for progress in work.progress.values():
-        progress.errors.pop(IMAGES, None)
-    await asyncio.sleep(_PULLED_SECONDS)

@@ -3,6 +3,7 @@
 import re
 
 from cluster.api.storage.replicas import OUTDATED, Reason
+from cluster.data.copies.pods.images import CANNOT_PULL
 from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group
 from cluster.data.replicas.promotion import is_fenced, request_command
@@ -58,7 +59,9 @@ def _without_replica(group: Group, facts: Facts, target: str) -> tuple[Reason, s
     successor = f" Node {target} is receiving a new copy.{error}" if target not in ("", group.replica) else ""
     if why := facts.node(group.replica).why_unusable():
         return Reason.REPLICA_UNAVAILABLE, f"Node {group.replica}, which has the replica, {why}.{successor}"
-    if why := facts.obstacle(group.replica):
+    if (why := facts.obstacle(group.replica)) and CANNOT_PULL in why:
+        return Reason.IMAGE_MISSING, f"Node {group.replica} has the replica, but {why.rstrip('.')}.{successor}"
+    if why:
         message = f"The Pods cannot run on node {group.replica}, which has the replica: {why.rstrip('.')}.{successor}"
         return Reason.POD_CANNOT_MOVE, message
     if facts.complete_until is None or facts.now - facts.complete_until > OUTDATED:
@@ -80,20 +83,21 @@ def _with_replica(group: Group, facts: Facts) -> tuple[Reason, str]:
         return Reason.IMAGE_MISSING, f"{has}, but {error.rstrip('.')}."
     if host.is_needed_by_api:
         why = f"nothing restarts without the API, which needs node {host.name}"
-        return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Use three masters, or run the Pods on another node."
+        return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Use three masters and etcd members, or move the Pods."
     if replica.is_needed_by_api:
         why = f"the API needs that node, so nothing else can confirm the loss of node {host.name}"
-        return Reason.REPLICA_ON_ONLY_MASTER, f"{has}, but {why}. Add a node, or use three masters."
+        return Reason.REPLICA_ON_ONLY_MASTER, f"{has}, but {why}. Add a node, or use three masters and etcd members."
     if host.is_needed_for_quorum:
-        why = f"nothing restarts without the API, which needs node {host.name} while another master is down"
-        return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Bring that master back, or run the Pods on a worker."
+        why = f"nothing restarts without the API, which needs node {host.name} while a master or etcd member is down"
+        return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Bring that one back, or run the Pods on another node."
     if not is_fenced(group):
         why = f"node {host.name} has not reported that its kubelet and its lease guard enforce the lease"
         return Reason.NOT_FENCED, f"{has}, but {why}."
+    if facts.peers().running:
+        why = f"the claim would wait for node {host.name} while other Pods of its workload run"
+        return Reason.WAITS_FOR_PEERS, f"{has}, but {why}. A member that goes back in time can harm a quorum."
     message = f"{has} of the files on node {host.name}."
     terms = (record.term for record in group.records.values())
     if error := next(filter(None, (host.enforced.get(term.name) for term in terms if term)), ""):
         message += f" An outage of the API would pause the Pods, because that node does not confirm them: {error}."
-    if facts.peers().running:
-        message += " While other Pods of the workload run, the claim waits for its node instead."
     return Reason.REPLICATED, message

@@ -36,9 +36,9 @@ class NodeFacts:
     """Hanse has cordoned it for its removal."""
     is_out_of_service: bool = False
     is_needed_by_api: bool = False
-    """It is a master of a cluster with fewer than three."""
+    """It is the only master, or one of fewer than three members of etcd."""
     is_needed_for_quorum: bool = False
-    """It is a master, and too few others are up. It affects only the condition, so that a reboot changes no lease."""
+    """Too few other masters or members are up. It affects only the condition, so that a reboot changes no lease."""
     has_answered: bool = True
     """Its kubelet has answered a moment ago."""
     unanswered: float = 0.0
@@ -138,6 +138,10 @@ class Facts:
     nodes: Callable[[], list[NodeFacts]]
     obstacle: Callable[[str], str]
     """Returns why the group's Pods could not run on a node that had its volumes."""
+    suits_all: Callable[[str], bool] = lambda _: True
+    """Returns whether those Pods could run there too that are not needed now, such as a CronJob's beside a database."""
+    may_store: Callable[[str], bool] = lambda _: True
+    """Returns whether the StorageClass allows the files on a node."""
     peers: Callable[[], Peers] = Peers
     load: Mapping[str, int] = field(default_factory=dict)
     """The number of replicated volumes of which each node has a directory."""

@@ -25,9 +25,12 @@ def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
         age = -1 if node.name == name else others.index(node.name) if node.name in others else len(others)
         return drawbacks(node), age, facts.load.get(node.name, 0), node.name
 
-    if keeper is not None and keeper.is_usable and not any(drawbacks(keeper)) and not facts.obstacle(keeper.name):
+    def is_ideal(node: str) -> bool:
+        return not facts.obstacle(node) and facts.suits_all(node)
+
+    if keeper is not None and keeper.is_usable and not any(drawbacks(keeper)) and is_ideal(keeper.name):
         return keeper.name
-    if keeper is not None and keeper.disk_failure:
+    if keeper is not None and (keeper.disk_failure or not facts.may_store(keeper.name)):
         keeper = None
     fallback = keeper.name if keeper is not None and keeper.is_reachable else ""
     if keeper is not None and keeper.exists and not keeper.is_usable and not (is_urgent or keeper.is_leaving):
@@ -35,9 +38,10 @@ def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
         if keeper.unusable < (NODE_WAIT_SECONDS if is_planned else REBUILD_SECONDS):
             return fallback
     usable = [node for node in facts.nodes() if node.is_usable and node.name not in (host.name, *facts.refusals)]
-    ranked = [node.name for node in sorted(usable, key=rank)]
+    ranked = [node.name for node in sorted(usable, key=rank) if facts.may_store(node.name)]
     if ranked and keeper is not None and keeper.is_leaving:
         fallback = ""
     # A copy that the Pods cannot start from still has the data, and a full replica may get space again.
     last_resort = fallback or next(iter(ranked), name if name and facts.node(name).is_usable else "")
-    return next((node for node in ranked if not facts.obstacle(node)), last_resort)
+    fitting = (node for node in ranked if not facts.obstacle(node))
+    return next(filter(is_ideal, ranked), None) or next(fitting, last_resort)

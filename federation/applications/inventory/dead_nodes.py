@@ -7,7 +7,7 @@ from cluster.data.applications.contents import is_lost
 from cluster.data.applications.inventory import Inventory, Workload
 from cluster.data.applications.workloads import mounted_claims
 from cluster.machinery.labels import selector_of
-from cluster.machinery.objects import Object, controller_of, is_being_deleted, is_ready, labels_of
+from cluster.machinery.objects import Object, is_ready, labels_of
 from federation.api.records.state import DeadNode
 from federation.placement.volumes.patterns import ALL_REPLICAS, Declared, matches
 
@@ -65,18 +65,6 @@ def node_losses(inventory: Inventory, serving: Sequence[Workload], declared: Dec
         if down:
             dead.append(DeadNode(node, workloads=tuple(sorted(down))))
     return NodeLosses(tuple(dead), tuple(missing))
-
-
-def replaceable_pods(inventory: Inventory, dead: Collection[DeadNode]) -> list[Object]:
-    """Return the Pods of workloads that are down only until their ReplicaSet may replace a Pod on a dead node."""
-    down = {(node.name, workload) for node in dead if not node.claims for workload in node.workloads}
-    return [
-        pod
-        for workload in inventory.workloads
-        for pod in workload.pods
-        if (pod["spec"].get("nodeName"), str(workload.owner)) in down
-        if (controller_of(pod) or {}).get("kind") == "ReplicaSet" and not is_being_deleted(pod)
-    ]
 
 
 def _claims_of(pods: Collection[Object]) -> set[str]:

@@ -18,11 +18,10 @@ from cluster.settings import CONTROL_PLANE_LABEL
 from federation.api.records.state import DataState
 from federation.applications.decisions.pacing import shared_pause
 from federation.applications.decisions.situation import Checks, Inspection, Situation
-from federation.applications.inventory.dead_nodes import replaceable_pods
 from federation.applications.inventory.local_pods import claims_of_local_pods
 from federation.applications.inventory.source import Source, assess, serving_nodes, with_only_master
 from federation.applications.members.access import FAILURES, READ_TIMEOUT, describe_failure
-from federation.applications.members.replica_holds import evict_from_given_up_nodes, release_replicas
+from federation.applications.members.replica_holds import release_replicas
 from federation.applications.members.requests import inspect_repository
 from federation.applications.upkeep.job import CLAIMS_SECONDS, STANDBY_SECONDS, TICK, Job
 from federation.membership.retention.marks import is_retained
@@ -103,7 +102,7 @@ class ReadSource(Job):
         return max(TICK, shared_pause(len(self.data.operations))) if is_starting else CLAIMS_SECONDS
 
     async def _read_and_unmark(self, state: DataState, situation: Situation) -> Source:
-        """Read the application, remove the marks of an earlier or a canceled failover, and complete a promotion."""
+        """Read the application, and remove the marks of an earlier or a canceled failover."""
         member, schedule = self.member, Object()
         inventory = await self.data.inventory(self.key, member, state, situation)
         with contextlib.suppress(NotFound):
@@ -116,8 +115,6 @@ class ReadSource(Job):
         if held and self._keeps_data():
             await release_replicas(member, [claim["spec"]["volumeName"] for claim in held], self._keeps_data)
         source = assess(inventory, state, situation.declared, schedule, self.data.claims_in(self.key.namespace))
-        if (pods := replaceable_pods(inventory, source.dead_nodes)) and self._keeps_data():
-            await evict_from_given_up_nodes(member, pods)
         source = replace(source, unmanaged=await self._used_locally(self._without_federated(source.unmanaged)))
         source, nodes = replace(source, is_published=self._is_published()), serving_nodes(inventory, situation.declared)
         master = await self._read_only_master() if len(nodes) > 1 or situation.peers else ""

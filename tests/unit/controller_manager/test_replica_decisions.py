@@ -73,6 +73,7 @@ REASONS = {
     Reason.ON_ONLY_MASTER: {"nodes": {"a": {"is_needed_by_api": True}}},
     Reason.REPLICA_ON_ONLY_MASTER: {"nodes": {"b": {"is_needed_by_api": True}, "c": DOWN}},
     Reason.NOT_FENCED: {"nodes": {"a": {"enforced": {}}}},
+    Reason.WAITS_FOR_PEERS: {"peers": lambda: Peers(running=("db-1",))},
     Reason.SWITCHING: {"pods": [], "nodes": {"a": {"is_cordoned": True}}},
     Reason.PROMOTING: {"nodes": {"a": DOWN}},
     Reason.WAITING_FOR_NODE: {"nodes": {"a": DOWN, "b": DOWN}},

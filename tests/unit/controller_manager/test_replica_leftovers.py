@@ -7,9 +7,7 @@ import pytest
 from cluster.api.resources import NODES, PODS
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import CAN_SWITCH, GIVE_UP_NODE, Reason
-from cluster.controller_manager.replicas import objects
 from cluster.data.applications.changes.claims import VOLUMES
-from cluster.data.copies.pods import images
 from cluster.data.kinds import CLAIMS
 from cluster.data.replicas import decision, placement
 from cluster.machinery.objects import annotations_of, is_ready
@@ -144,26 +142,3 @@ def test_a_replica_whose_node_is_deleted_and_joins_again_replaces_a_dead_node(tm
         await cluster.until(lambda: cluster.records()[volume].node == record.replica)
 
     run(story, tmp_path, World(5, 3))
-
-
-@pytest.mark.parametrize("has_image", [False, True])
-def test_an_image_that_is_never_pulled_must_be_on_the_node_of_the_replica(tmp_path, monkeypatch, has_image):
-    """A Node lists only its largest images, so only a Pod can tell."""
-    policies = []
-
-    async def pull_images(_client, _key, node, pull):
-        policies.extend(each["imagePullPolicy"] for each in images._manifest({}, node, pull)["spec"]["containers"])
-        return "" if has_image else "cannot pull db: ErrImageNeverPull"
-
-    monkeypatch.setattr(objects, "pull_images", pull_images)
-
-    async def story(cluster):
-        await cluster.until(lambda: cluster.reason() == Reason.REPLICATED)
-        [record], [pod] = cluster.records().values(), cluster.member.objects(PODS)
-        containers = [each | {"imagePullPolicy": "Never"} for each in pod["spec"]["containers"]]
-        cluster.plane.change(PODS, pod, "spec", containers=containers)
-        cluster.plane.change(NODES, cluster.member.get(NODES, record.replica), "status", images=[{"names": ["other"]}])
-        await asyncio.sleep(10)
-        assert (policies, cluster.reason()) == (["Never"], Reason.REPLICATED if has_image else Reason.IMAGE_MISSING)
-
-    run(story, tmp_path)

@@ -4,7 +4,6 @@ import pytest
 
 from cluster.api.resources import DEPLOYMENTS, NODES, PODS
 from cluster.api.storage.replicas import Reason, survival_of
-from cluster.clock import monotonic
 from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import is_ready, labels_of
 from cluster.machinery.tolerations import OUT_OF_SERVICE
@@ -18,7 +17,7 @@ WORLD = World(4, 3)
 
 @pytest.fixture(autouse=True)
 def _no_application(monkeypatch):
-    monkeypatch.setattr(simulation, "application", lambda _: ())
+    monkeypatch.setattr(simulation, "application", lambda *_: ())
 
 
 def deploy(cluster: Cluster, name: str, *claims: str) -> None:
@@ -34,11 +33,6 @@ def remove(cluster: Cluster, name: str) -> None:
             cluster.plane.delete(PODS, pod, force=True)
 
 
-def set_cpus(cluster: Cluster, node: str, cpus: int) -> None:
-    stored = cluster.member.get(NODES, node)
-    cluster.plane.change(NODES, stored, "status", allocatable=stored["status"]["allocatable"] | {"cpu": str(cpus)})
-
-
 def reasons(cluster: Cluster) -> set[str]:
     return {survival.reason if survival else "" for survival in map(survival_of, cluster.claims())}
 
@@ -48,13 +42,8 @@ def survivors(cluster: Cluster) -> set[str]:
     return {labels_of(pod)["app"] for pod in pods if is_ready(pod) and pod["spec"]["nodeName"] != WORKER}
 
 
-async def wait(cluster: Cluster, seconds: float) -> None:
-    end = monotonic() + seconds
-    await cluster.until(lambda: monotonic() > end)
-
-
-async def start_on_worker(cluster: Cluster, cpus: tuple[int, ...]) -> None:
-    """Start the applications a and b, each with a claim. Then give the masters these CPUs."""
+async def start_on_worker(cluster: Cluster) -> None:
+    """Start the applications a and b, each with a claim."""
     await cluster.until(lambda: cluster.member.get(NODES, WORKER))
     for node in MASTERS:
         cluster.plane.cordon(node)
@@ -63,24 +52,9 @@ async def start_on_worker(cluster: Cluster, cpus: tuple[int, ...]) -> None:
         cluster.create(CLAIMS, name, claim)
         deploy(cluster, name, name)
     await cluster.until(lambda: len(cluster.records()) == 2)
-    for node, count in zip(MASTERS, cpus, strict=True):
-        set_cpus(cluster, node, count)
+    for node in MASTERS:
         cluster.plane.cordon(node, on=False)
     await cluster.until(lambda: reasons(cluster) == {Reason.REPLICATED})
-
-
-@pytest.mark.parametrize("node", MASTERS[:2])
-def test_a_pod_for_which_a_promotion_leaves_no_room_starts_once_any_node_has_room(tmp_path, node):
-    async def story(cluster):
-        await start_on_worker(cluster, (15, 5, 5))
-        cluster.set_power(WORKER, on=False)
-        await wait(cluster, 60)
-        assert len(survivors(cluster)) == 1
-
-        set_cpus(cluster, node, 32)
-        await cluster.until(lambda: survivors(cluster) == {"a", "b"})
-
-    run(story, tmp_path, WORLD)
 
 
 @pytest.mark.parametrize(("delay", "needs_taint"), [(0, True), (10, False)])
@@ -88,12 +62,12 @@ def test_claims_that_a_pod_has_joined_on_a_dead_node_continue_with_pods_of_their
     """While the node still counts as alive, the joined claims lose their terms, because they have no common replica."""
 
     async def story(cluster):
-        await start_on_worker(cluster, (32, 32, 32))
+        await start_on_worker(cluster)
         cluster.set_power(WORKER, on=False)
-        await wait(cluster, delay)
+        await cluster.wait(delay)
         remove(cluster, "b")
         deploy(cluster, "both", "a", "b")
-        await wait(cluster, 60)
+        await cluster.wait(60)
         assert reasons(cluster) == {Reason.WAITING_FOR_NODE}
 
         remove(cluster, "both")

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from cluster.api.resources import DEPLOYMENTS, PODS
+from cluster.api.resources import PODS
 from cluster.api.storage.local_volumes import affinity_for
 from cluster.api.storage.replicas import MISSING_WRITES, MOVED_AT, Reason, survival_of
 from cluster.client.events import EventRecorder
@@ -21,7 +21,7 @@ from cluster.machinery.objects import annotations_of, is_ready
 from tests.federations.simulated.data_objects import conditions_with
 from tests.replicas.network import API, LEADER
 from tests.replicas.stories import Cluster, run
-from tests.replicas.worlds import APPLICATION, NAMESPACE, Shape, World
+from tests.replicas.worlds import Shape, World
 
 
 @pytest.fixture
@@ -136,11 +136,9 @@ def test_a_switch_after_which_no_pod_starts_goes_back_once(tmp_path, events, sha
 def test_pods_with_a_node_name_are_not_deleted_in_a_loop_and_get_their_volume_back(tmp_path):
     async def story(cluster):
         volume, former = await cluster.lose_node()
-        deployment = cluster.member.get(DEPLOYMENTS, APPLICATION, NAMESPACE)
-        template = deployment["spec"]["template"]
-        cluster.plane.change(
-            DEPLOYMENTS, deployment, "spec", template=template | {"spec": template["spec"] | {"nodeName": former}}
-        )
+        [(kind, deployment)] = cluster.workloads()
+        cluster.plane.change(kind, deployment, "spec", strategy={"type": "Recreate"})
+        cluster.change_templates(nodeName=former)
         evict(cluster)
         seen = set()
         for _ in range(20):

@@ -5,7 +5,8 @@
 
 import { claimsOf, controllerOf, isDone, isLocal, lastBackup, survivalOf } from "./records.js";
 
-const CAN_SWITCH = new Set(["Replicated", "OnOnlyMaster", "ReplicaOnOnlyMaster", "NotFenced"]); // as in cluster/api/storage/replicas.py
+// As in cluster/api/storage/replicas.py.
+const CAN_SWITCH = new Set(["Replicated", "OnOnlyMaster", "ReplicaOnOnlyMaster", "NotFenced", "WaitsForPeers"]);
 const KEEP_CLAIMS = new Set(["pods", "deployments", "statefulsets", "daemonsets", "replicasets", "replicationcontrollers", "jobs", "cronjobs"]);
 
 const nameOf = ({ metadata }) => metadata.name;

@@ -41,12 +41,15 @@ def read_reports(observed: Observed) -> Reports:
     for node in observed.all(NODES):
         if (text := annotations_of(node).get(HOST_REPORT)) and (report := decode(text, HostReport)) is not None:
             hosts[name_of(node)] = report
+    return Reports(hosts, members, member_states(members))
+
+
+def member_states(members: Mapping[str, MemberReport]) -> dict[str, MemberState]:
     votes: dict[str, Counter[MemberState]] = {}
     for member in members.values():
         for name, state in member.members.items():
             votes.setdefault(name, Counter())[state] += 1
-    states = {name: _majority(counts) for name, counts in sorted(votes.items()) if 2 * counts.total() > len(members)}
-    return Reports(hosts, members, states)
+    return {name: _majority(counts) for name, counts in sorted(votes.items()) if 2 * counts.total() > len(members)}
 
 
 def _member_reports(observed: Observed) -> dict[str, MemberReport]:
@@ -55,7 +58,11 @@ def _member_reports(observed: Observed) -> dict[str, MemberReport]:
 
     leases = [lease for lease in api_server_leases(observed) if MEMBER_REPORTS in annotations_of(lease)]
     newest = max((lease for lease in leases if not is_lapsed(observed, lease)), key=freshness, default=None)
-    texts = decode(annotations_of(newest)[MEMBER_REPORTS], dict[str, str]) if newest else None
+    return member_reports_in(annotations_of(newest)[MEMBER_REPORTS]) if newest else {}
+
+
+def member_reports_in(annotation: str) -> dict[str, MemberReport]:
+    texts = decode(annotation, dict[str, str])
     return {name: report for name, text in (texts or {}).items() if (report := decode(text, MemberReport))}
 
 

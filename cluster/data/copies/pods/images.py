@@ -14,6 +14,8 @@ from cluster.machinery.objects import Key, Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.waiting import Wait
 
+CANNOT_PULL = "cannot pull"
+"""Begins the result of a pull that the node has tried."""
 _PULL_SECONDS = 1800
 _ERRORS = (*IMAGE_ERRORS, "ErrImagePull", "ImageInspectError")
 _NO_PROGRAM = "/hanse-only-pulls-this-image"
@@ -72,7 +74,7 @@ def _result(status: Object, pull: Pull) -> str | None:
     containers = status.get("containerStatuses") or ()
     for container in containers:
         if (waiting := container["state"].get("waiting") or {}).get("reason") in _ERRORS:
-            return f"cannot pull {container['image']}: {waiting.get('message') or waiting['reason']}"
+            return f"{CANNOT_PULL} {container['image']}: {waiting.get('message') or waiting['reason']}"
     if sum(bool(each.get("imageID")) or "terminated" in each["state"] for each in containers) == len(pull.images):
         return ""
     return (

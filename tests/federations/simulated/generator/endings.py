@@ -225,7 +225,7 @@ def _unfinished(world: World) -> str:
 
 def _without_replicas(world: World) -> dict[str, object]:
     """Return the condition of each. Pods that need different nodes may be unable to use theirs."""
-    site, fine = world.owner, (Reason.REPLICATED, Reason.POD_CANNOT_MOVE)
+    site, fine = world.owner, (Reason.REPLICATED, Reason.POD_CANNOT_MOVE, Reason.WAITS_FOR_PEERS)
     used = (site.claim(each["name"]) for part in world.story.parts.values() for each in part["claims"])
     own = (claim for claim in used if claim and claim["spec"].get("storageClassName") == name_of(REPLICATED_CLASS))
     conditions = {name_of(claim): survival_of(claim) for claim in own if len(site.machines) > 1}

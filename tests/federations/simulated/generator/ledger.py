@@ -55,7 +55,7 @@ class Death:
 
 def _would_survive(claim: Object) -> bool:
     survival = survival_of(claim)
-    return survival is not None and survival.reason == Reason.REPLICATED and "waits" not in survival.message
+    return survival is not None and survival.reason == Reason.REPLICATED
 
 
 def numbers_of(snapshot: Snapshot) -> set[int]:
