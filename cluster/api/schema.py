@@ -86,13 +86,13 @@ class Undecodable(BadRequest):
     """
     The body does not match its kind.
 
-    `cause` is Go's message alone, which patches wrap differently. `converting` is the message for strategic merge
+    `decoding` is Go's message alone, which patches wrap differently. `converting` is the message for strategic merge
     patches.
     """
 
     def __init__(self, kind: str, version: str, expected: str, cause: str, converting: str = "") -> None:
         super().__init__(f'{kind} in version "{version}" cannot be handled as a {expected}: {cause}')
-        self.cause = cause
+        self.decoding = cause
         self.converting = converting or cause
 
 

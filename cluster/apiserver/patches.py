@@ -82,7 +82,7 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
             errors = _normalize(call, result, document)
         except BadRequest as error:
             raise invalid_patch(
-                getattr(error, "converting" if media == STRATEGIC else "cause", error.message)
+                getattr(error, "converting" if media == STRATEGIC else "decoding", error.message)
             ) from None
         if len(errors) > 1 and media != STRATEGIC and not call.kind.custom:
             unpruned = patched(media, call, copy_object(old), document)

@@ -111,7 +111,7 @@ def test_cause_is_available_separately_for_patches() -> None:
     with pytest.raises(Undecodable) as rejected:
         schemas().normalize(resources.PODS, pod(hostNetwork="yes"))
 
-    assert rejected.value.cause.startswith("json: cannot unmarshal string")
+    assert rejected.value.decoding.startswith("json: cannot unmarshal string")
 
 
 def test_missing_type_is_filled_in() -> None:
