@@ -29,14 +29,14 @@ BOUNDED_OTHERWISE = {
         PoolSizes._with_new_node TemplatePlanner._kinds TemplatePlanner._placed PolicyCompiler._types
         Volumes.passes LocalData._reaching _Move._locked _Move._mounted _Move._ends
         InventoryReader._lineages Relay._sent_of _Writer._changes _Search._failed _Search._kinds _Steps._began
-        _Target._planned Lookout._known
+        _Target._planned Lookout._known Fit._round
     """,
     "it describes objects that exist, and is rebuilt with them": """
         Discovery._documents OpenApi._documents IngressController._targets HaproxyManager._endpoints NodeApi._images
         NodeApi._pods EquivalenceClass._refused Route53Provider._sets DynamicAnswer._compiled DynamicAnswer._groups
         Sharer._last_by_owner CustomResource._keywords PodNetworks._between PodNetworks._among_peers
         PlainZoneProvider._groups Installation.links Installation.links_by_namespace Haproxy._backends
-        Heartbeats._nodes ReplicaController._progress
+        Heartbeats._nodes ReplicaController._progress StatelessPods._heard StatelessPods._losses Users._successors
     """,
     "the keys come from the Nodes' labels or the address pools": """
         ClusterState._domains NodeLifecycleController._may_execute_at Balancer._disputed

@@ -18,7 +18,7 @@ from cluster.settings import CONTROL_PLANE_LABEL
 from tests.federations.simulated.data_sites import workload_of
 from tests.replicas.stories import Cluster, run
 from tests.replicas.worlds import APPLICATION, FRONT_END, NAMESPACE, Rule, Shape, World, application
-from tests.unit.backups.test_layout import node, pod
+from tests.scheduling_objects import node, pod
 
 
 def reasons(cluster: Cluster) -> list[str]:
