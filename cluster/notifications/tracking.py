@@ -65,13 +65,16 @@ def advance(before: Tracked, findings: Findings, now: float) -> Tracked:
     affected = {seen.found.key for group in effects.values() for seen in group}
     for key, seen in current.items():
         problem = replace(seen.found, since=format_time(from_unix(int(seen.since))))
+        explained_at = now if problem.is_explained else seen.explained_at
         if key in causes:
             shown = replace(problem, is_explained=True) if key in affected else None
             after[key] = seen._replace(explained_at=now, shown=shown)
         elif key in ripe or (key in effects and not problem.is_planned):
-            after[key] = seen._replace(shown=_with_effects(problem, seen, effects.get(key, ())))
+            after[key] = seen._replace(
+                explained_at=explained_at, shown=_with_effects(problem, seen, effects.get(key, ()))
+            )
         else:
-            after[key] = seen
+            after[key] = seen._replace(explained_at=explained_at)
     return after
 
 
@@ -85,7 +88,7 @@ def _continued(earlier: Seen | None, problem: Problem, now: float) -> Seen:
 
 
 def _start(seen: Seen, is_explained: bool = False) -> float:
-    return seen.since if is_explained else max(seen.since, seen.explained_at)
+    return seen.since if is_explained or seen.found.is_explained else max(seen.since, seen.explained_at)
 
 
 def _due(seen: Seen, is_explained: bool = False) -> float:

@@ -99,3 +99,10 @@ def test_the_time_of_a_check_counts_but_never_moves_forward():
 def test_a_problem_that_is_only_shown_is_never_sent():
     sent, shown = run((60, [replace(DEAD, grace=0, delay=math.inf)]))
     assert (sent, list(shown)) == ([], ["Node a"])
+
+
+def test_a_problem_that_its_check_has_called_explained_gets_its_delay_again():
+    explained, alone = replace(down(cause=None), is_explained=True), down(cause=None)
+
+    assert run((600, [explained]), (30, [alone]), (60, []))[0] == []
+    assert len(run((600, [explained]), (60, [alone]))[0]) == 1
