@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from cluster.api.resources import Resource
+from cluster.api.schema import Undecodable
 from cluster.apiserver import rules, write_options
 from cluster.apiserver.call import Call
 from cluster.apiserver.limits import threads
@@ -80,10 +81,10 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
 
         try:
             errors = _normalize(call, result, document)
+        except Undecodable as error:
+            raise invalid_patch(error.converting if media == STRATEGIC else error.decoding) from None
         except BadRequest as error:
-            raise invalid_patch(
-                getattr(error, "converting" if media == STRATEGIC else "decoding", error.message)
-            ) from None
+            raise invalid_patch(error.message) from None
         if len(errors) > 1 and media != STRATEGIC and not call.kind.custom:
             unpruned = patched(media, call, copy_object(old), document)
             errors = in_reading_order(patched_text.as_json(resource.shape, unpruned, document).encode(), errors)

@@ -191,3 +191,16 @@ def five_hosts(operator: Operator) -> Iterator[Cluster]:
         done = operator.provision("cluster", NAME, "--accept-new-host-keys", f"--inventory={inventory}", timeout=2400)
         assert done.code == 0, done.out + done.err
         yield Cluster(Maintained(operator, NAME, hosts.home.ssh_key), hosts)
+
+
+def report_gap(commits):
+    note(f"the client waited {database.longest_gap(commits, 0):.1f} s at most")
+
+
+def require_only_stated_loss(db, commits):
+    missing, until = db.missing(commits), db.complete_until
+    assert [commit for commit in missing if commit.time < until] == []
+    note(
+        f"{len(missing)} commits are missing, from {max((each.time for each in missing), default=until) - until:.1f} s"
+    )
+    return missing

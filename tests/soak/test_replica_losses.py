@@ -8,20 +8,25 @@ from cluster.api.storage.replicas import MISSING_WRITES
 from cluster.machinery.objects import annotations_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.machines.conftest import operator  # noqa: F401
-from tests.soak.replicated_database import Database, wait_for
-from tests.soak.test_replicated_volumes import cluster, report_gap, require_only_stated_loss  # noqa: F401
+from tests.soak.replicated_database import Database, five_hosts, report_gap, require_only_stated_loss, wait_for
 
 pytestmark = pytest.mark.timeout(3600)
 NFT = "PATH=$PATH:/opt/hanse/current/bin; nft"
 
 
 @pytest.fixture(scope="module")
-def db(cluster):  # noqa: F811
+def cluster(operator):  # noqa: F811
+    with five_hosts(operator) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def db(cluster):
     """It runs on the workers, because a master keeps its lease through its own API server."""
     return Database(cluster, "losses").create(0.02)
 
 
-def test_a_node_can_be_switched_off_as_soon_as_its_drain_returns(db, cluster):  # noqa: F811
+def test_a_node_can_be_switched_off_as_soon_as_its_drain_returns(db, cluster):
     before = db.wait_replicated()
     with db.writing() as commits:
         db.kubectl("exec", "db-0", "--", "psql", "-c", "CREATE TABLE late AS SELECT generate_series(1, 2000000)")
@@ -35,7 +40,7 @@ def test_a_node_can_be_switched_off_as_soon_as_its_drain_returns(db, cluster):  
     db.kubectl("uncordon", before.node)
 
 
-def test_a_node_that_answers_without_a_lease_hands_over_its_last_writes(db, cluster):  # noqa: F811
+def test_a_node_that_answers_without_a_lease_hands_over_its_last_writes(db, cluster):
     before = db.wait_replicated()
     rule = "type filter hook output priority 0; tcp dport { 6443, 10250 } oifname != lo drop"
     with db.writing() as commits:
@@ -47,7 +52,7 @@ def test_a_node_that_answers_without_a_lease_hands_over_its_last_writes(db, clus
     assert db.missing(commits) == []
 
 
-def test_a_read_only_disk_is_a_loss(db, cluster):  # noqa: F811
+def test_a_read_only_disk_is_a_loss(db, cluster):
     before = db.wait_replicated()
     # Btrfs refuses `remount,ro` while files are open for writing, so this is done after a crash of the server.
     kill = "kill -9 $(cat $(find /sys/fs/cgroup -path '*pod%s*' -name cgroup.procs))"
@@ -63,7 +68,7 @@ def test_a_read_only_disk_is_a_loss(db, cluster):  # noqa: F811
         cluster.power(verb, before.node)
 
 
-def test_an_outage_of_all_hosts_is_not_lost_data(db, cluster):  # noqa: F811
+def test_an_outage_of_all_hosts_is_not_lost_data(db, cluster):
     before = db.wait_replicated()
     for node in cluster.site.addresses:
         cluster.power("kill", node)

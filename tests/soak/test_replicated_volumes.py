@@ -12,9 +12,8 @@ from cluster.data.replicas.facts import LEASE_WAIT
 from cluster.machinery.objects import name_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.bench.recovery import database
-from tests.bench.recovery.sites import note
 from tests.machines.conftest import operator  # noqa: F401
-from tests.soak.replicated_database import CLAIM, Database, five_hosts, wait_for
+from tests.soak.replicated_database import CLAIM, Database, five_hosts, report_gap, require_only_stated_loss, wait_for
 
 pytestmark = pytest.mark.timeout(3600)
 BEYOND_LEASE = LEASE_WAIT + 10
@@ -31,10 +30,6 @@ def db(cluster):
     return Database(cluster, "shop", runs_on_masters=True).create(0.02)
 
 
-def report_gap(commits):
-    note(f"the client waited {database.longest_gap(commits, 0):.1f} s at most")
-
-
 def retained_claims(db):
     return [name_of(claim) for claim in db.cluster.get("pvc", "-n", db.namespace)["items"] if is_retained(claim)]
 
@@ -49,15 +44,6 @@ def rows_of(db, claim):
     rows = db.kubectl("exec", "former", "--", "psql", "-qtAc", "SELECT number FROM commits").split()
     db.kubectl("delete", "pod", "former")
     return set(map(int, rows))
-
-
-def require_only_stated_loss(db, commits):
-    missing, until = db.missing(commits), db.complete_until
-    assert [commit for commit in missing if commit.time < until] == []
-    note(
-        f"{len(missing)} commits are missing, from {max((each.time for each in missing), default=until) - until:.1f} s"
-    )
-    return missing
 
 
 def test_a_drain_switches_without_loss(db):
