@@ -9,7 +9,7 @@ import tarfile
 from collections.abc import Mapping
 
 from provisioner.bundle.architectures import local_architecture
-from provisioner.bundle.build import built_bundle
+from provisioner.bundle.build import ensure_bundle
 from tests.machines.conftest import Operator
 
 Changes = Mapping[str, str | bytes | None]
@@ -34,7 +34,7 @@ def other_release(
 
 
 def installed_archive(cluster: Operator) -> pathlib.Path:
-    bundle = built_bundle(cluster.home / "cache")
+    bundle = ensure_bundle(cluster.home / "cache", print)  # another build may have removed it from the cache
     return bundle.archive(local_architecture())
 
 

@@ -213,7 +213,7 @@ def test_a_tenant_sees_only_their_own_problems(
     in_ui = in_browser(browser, login["url"], token)
     site.kubectl("delete", "namespace", *teams)
 
-    assert DOWN in listed
+    assert own.subject in listed
     assert "theirs" not in listed
     assert all("Forbidden" in done.err for done in refused)
     assert in_ui == {own}

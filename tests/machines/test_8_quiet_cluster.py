@@ -73,7 +73,7 @@ def release(site: Watched, tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(scope="module", autouse=True)
 def began(release: str) -> float:
-    """The work begins when the other release exists. A later build could remove its source from the cache."""
+    """The work begins when the other release exists."""
     return time.monotonic()
 
 

@@ -221,7 +221,7 @@ OF_APPLICATIONS = (
     Fault(
         "cron",
         ("CronJob {}/report", "KubeJobFailed", "ExitCode"),
-        begin=[[cron_job("report", "exit 1")]],
+        begin=[[cron_job("report", "exit 1", failedJobsHistoryLimit=20)]],  # the command reads the log of one run
         repair=[[cron_job("report", "true")]],
     ),
     Fault(

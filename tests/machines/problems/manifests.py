@@ -50,9 +50,12 @@ def job(name: str, script: str) -> Object:
     return named("batch/v1", "Job", name, spec=_job_spec(name, script))
 
 
-def cron_job(name: str, script: str, schedule: str = "* * * * *") -> Object:
+def cron_job(name: str, script: str, schedule: str = "* * * * *", **spec: int) -> Object:
     return named(
-        "batch/v1", "CronJob", name, spec={"schedule": schedule, "jobTemplate": {"spec": _job_spec(name, script)}}
+        "batch/v1",
+        "CronJob",
+        name,
+        spec={"schedule": schedule, "jobTemplate": {"spec": _job_spec(name, script)}, **spec},
     )
 
 
