@@ -8,6 +8,7 @@ files. `shutil.rmtree`, `os.walk` and `Path.rglob` give none of these guarantees
 
 import contextlib
 import errno
+import fcntl
 import os
 import stat
 from collections.abc import Collection, Generator, Iterator
@@ -18,6 +19,7 @@ from typing import BinaryIO, NamedTuple
 OPEN_LEVELS = 16
 """Directories up to this depth stay open during a walk. Deeper ones are reopened through `..` and verified."""
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_KEEP_ACCESS_TIME = getattr(os, "O_NOATIME", 0)  # macOS lacks it
 _REPLACED = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 
@@ -77,6 +79,9 @@ def walk(root: Path, skip: Collection[tuple[str, ...]] = ()) -> Generator[Entry,
 def _open_level(name: str, parent: int | None) -> _Level:
     descriptor = os.open(name, _DIRECTORY, dir_fd=parent)
     try:
+        # A new access time would count as a write to a Btrfs volume. Only root and the owner may prevent that.
+        with contextlib.suppress(PermissionError):
+            fcntl.fcntl(descriptor, fcntl.F_SETFL, _KEEP_ACCESS_TIME)
         with os.scandir(descriptor) as entries:
             remaining = [(entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries]
         return _Level(name, descriptor, _identity(descriptor), remaining)

@@ -71,8 +71,10 @@ class Disk:
                 return {"copies": copies, "role": own.role, "token": own.token}
             case "PUT", ["copies", name]:
                 return self._take(params["volumes"].split(","), name)
-            case _, ["replicas", _] if self.is_old:
+            case _, ["replicas" | "retained", _] if self.is_old:
                 raise NotFound("404 page not found")
+            case "PUT", ["retained", _]:
+                pass  # this provisioner reserves nothing
             case _, ["replicas", volume]:
                 self._change_replica(method, volume)
             case "PUT", ["volumes", volume, "close"]:

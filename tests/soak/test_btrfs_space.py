@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import mmap
 import os
+import platform
 import random
 import subprocess
 import threading
@@ -15,19 +16,31 @@ import pytest
 
 from cluster.api.storage.local_volumes import Backing
 from cluster.api.storage.volume_problems import Reason
+from cluster.data.copies.instant.node_copies import NodeCopies
 from cluster.data.copies.restic import scans
 from cluster.data.errors import BackupError
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.volumes import local_watch
-from cluster.kubelet.volumes.btrfs import chunks, quota_pauses, quotas, sizing, subvolumes
+from cluster.kubelet.volumes.btrfs import (
+    chunks,
+    ioctls,
+    quota_pauses,
+    quotas,
+    sizing,
+    subvolumes,
+    volumes as btrfs_volumes,
+)
 from cluster.kubelet.volumes.btrfs.checkpoints import Position
 from cluster.kubelet.volumes.btrfs.cleaning import deleted_subvolumes
+from cluster.kubelet.volumes.btrfs.mover import Stopped
 from cluster.kubelet.volumes.btrfs.transfers import Transfer
+from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_directories import LocalDirectories
 from cluster.kubelet.volumes.local_disks import LocalDisks
 from cluster.kubelet.volumes.local_watch import LocalWatch
 from cluster.kubelet.volumes.ownership import apply_fs_group
+from cluster.machinery.status_errors import ApiError
 from tests.copies.sites import MIB, running_site, sh, transfer
 from tests.fakes.fake_runtime import FakeRuntime
 from tests.waiting import eventually, until
@@ -93,28 +106,122 @@ async def test_the_kubelet_keeps_running_while_a_snapshot_waits_for_the_disk(sit
     assert (pool / "copy").is_dir()
 
 
-async def test_a_send_waits_for_a_step_of_shrinking_and_prevents_the_next(site, monkeypatch):
+@pytest.fixture
+async def endless_shrink(site, monkeypatch):
+    """Yield a function that begins a shrink whose process hangs, and returns the directories and the task."""
+    assert not write(await site.make("data"), "file", 8)
+    await site.make("other")
+    await site.take(["data"], "a")
+    site.kill()
+    directories = LocalDirectories(site.root)
+    volumes, pool, hanging = directories.btrfs, directories.btrfs.store.pool, site.root.parent / "hanging.py"
+    pool.provide(pool.size + 512 * MIB)
+    hanging.write_text("import os; os.read(0, 1)")
+    monkeypatch.setattr(ioctls, "__file__", str(hanging))
+    monkeypatch.setattr(btrfs_volumes, "MOVE_SECONDS", 10**6)
+    tasks = []
+
+    async def begin(kernel):
+        monkeypatch.setattr(platform, "release", lambda: kernel)
+        tasks.append(asyncio.create_task(volumes._move(volumes.space.move_to_shrink)))
+        await until(lambda: pool.mover._process, "the shrink has begun")
+        return directories, tasks[-1]
+
+    yield begin
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    assert not pool.mover.is_active
+
+
+async def copy_within(directories, target):
+    source = directories.btrfs.sender.send(Transfer("pvc-data", "a", "", bytes(32)), Position())
+    async with contextlib.aclosing(source) as frames:
+        await directories.btrfs.receive(Transfer(target, "a", "", bytes(32)), frames)
+    assert directories.btrfs.store.has_files(target, "a")
+
+
+async def test_copies_continue_during_a_shrink_and_a_new_claim_stops_it(site, endless_shrink):
+    directories, shrinking = await endless_shrink("6.1.0-18-amd64")
+    await copy_within(directories, "pvc-other")
+    await directories.btrfs._check_space()
+    await directories.btrfs._report_and_maintain()
+    await directories.disk_capacity()
+    assert not shrinking.done()
+
+    assert not write(await directories.make("pvc-new", 400 * MIB, as_btrfs=True), "file", 390)
+    with pytest.raises(Stopped):
+        await shrinking
+
+
+async def test_a_shrink_gives_way_to_a_writer(site, endless_shrink):
+    directories, shrinking = await endless_shrink("6.1.0-18-amd64")
+    pool = directories.btrfs.store.pool
+    size = pool.size
+    sh(f"fallocate -l {pool.free_bytes() - 128 * MIB} filler", pool.path)
+    await directories.btrfs._check_space()
+    assert pool.size > size
+    with pytest.raises(Stopped):
+        await shrinking
+
+
+@pytest.mark.parametrize(("kernel", "limit"), [("5.15.0-91", "GATE_SECONDS"), ("6.1.0", "MOVE_SECONDS")])
+async def test_a_shrink_gives_way_to_copies(endless_shrink, monkeypatch, kernel, limit):
+    monkeypatch.setattr(btrfs_volumes, limit, 0.1)
+    directories, shrinking = await endless_shrink(kernel)
+    await copy_within(directories, "pvc-other")
+    with pytest.raises(Stopped):
+        await shrinking
+
+
+async def test_an_old_kernel_moves_nothing_during_a_send(site, monkeypatch):
     assert not write(await site.make("data"), "file", 8)
     await site.take(["data"], "a")
     site.kill()
-    volumes, transfers_in_steps, may_end = LocalDirectories(site.root).btrfs, [], threading.Event()
+    monkeypatch.setattr(platform, "release", lambda: "5.10.0-28-amd64")
+    volumes = LocalDirectories(site.root).btrfs
 
-    def slow_step():
-        may_end.wait()
-        transfers_in_steps.append(volumes.store.transfers)
-        return True
+    def holds_gate():
+        return volumes.sender.gate.locked()
 
-    monkeypatch.setattr(volumes.space, "shrink", slow_step)
     async with contextlib.aclosing(volumes.sender.send(Transfer("pvc-data", "a", "", bytes(32)), Position())) as frames:
-        shrinking, header = asyncio.create_task(volumes._shrink()), asyncio.ensure_future(anext(frames))
-        try:
-            await until(lambda: header.done() or volumes.sender.gate._waiters, "the send has begun or waits")
-        finally:
-            may_end.set()
-        await asyncio.gather(shrinking, header)
-        assert transfers_in_steps == [0]
-        assert len([frame async for frame in frames]) > 1
-    await until(lambda: not volumes.sender.in_kernel, "shrinking may continue")
+        await anext(frames)
+        assert not await volumes._move(lambda: holds_gate)
+    await until(lambda: not volumes.sender.in_kernel, "the send has ended")
+    assert await volumes._move(lambda: holds_gate)
+
+
+async def test_a_copy_arrives_while_reservations_change(site):
+    assert not write(await site.make("data"), "file", 8)
+    await site.make("other")
+    await site.take(["data"], "a")
+    site.kill()
+    directories = LocalDirectories(site.root)
+    async with directories._lock:
+        await copy_within(directories, "pvc-other")
+
+
+async def test_a_shrink_that_is_stopped_in_the_kernel_leaves_the_files_and_the_size(site):
+    await site.make("large", 1100 * MIB)
+    files = await site.make("data", 256 * MIB)
+    site.kill()
+    pool = site.store.pool
+    sh("fallocate -l 1100M filler; sync filler", pool.path)
+    sh("head -c 200M /dev/urandom > file; sync file", files)
+    sh("rm filler; sync -f .", pool.path)
+    before, size = sh(SUMS, files), pool.size
+
+    move = pool.mover.prepare(lambda: pool.shrink(size - 1024 * MIB))
+    shrinking = asyncio.create_task(asyncio.to_thread(move))
+    await until(lambda: chunks.device_bytes(pool.path)[1] < size, "the kernel has begun", interval=0.001)
+    await asyncio.to_thread(pool.mover.stop)
+    await asyncio.gather(shrinking, return_exceptions=True)  # on a fast disk, it may have ended
+
+    pool.maintain()
+    assert chunks.device_bytes(pool.path)[1] == pool.size
+    sh(f"umount {pool.path}; btrfs check --readonly {pool.path}.img")
+    pool.open()
+    assert sh(SUMS, files) == before
 
 
 async def test_instant_copies_have_the_same_fingerprint_until_a_mapped_page_is_written(site):
@@ -148,21 +255,21 @@ async def test_slow_quotas_are_paused_for_longer_each_time_and_then_apply_again(
     files, pool = await site.make("data", 128 * MIB), site.store.pool
     marker = pool.path / quota_pauses.MARKER
     site.kill()
-    pool.maintain(may_move=False, is_slow=True)
+    pool.maintain(is_slow=True)
     assert quotas.status(pool.path).is_enabled, "so few extents cannot be the cause"
     for number in range(quota_pauses.LEAST_METADATA // 2000):  # Btrfs keeps small files in its metadata
         (files / str(number)).write_bytes(b"x" * 2000)
     subvolumes.sync(pool.path)
 
     for hours in ("1", "4"):
-        pool.maintain(may_move=False, is_slow=True)
-        pool.maintain(may_move=False)
+        pool.maintain(is_slow=True)
+        pool.maintain()
         assert (quotas.status(pool.path).is_enabled, marker.read_text()) == (False, hours)
         os.utime(marker, (0, 0))
-        pool.maintain(may_move=False)
+        pool.maintain()
         assert quotas.status(pool.path).is_enabled
 
-    pool.maintain(may_move=False, is_slow=True)
+    pool.maintain(is_slow=True)
     site.start()
     await site.take(["data"], "a")
     assert not write(files, "large", 300)
@@ -195,7 +302,7 @@ async def test_the_node_gets_an_event_when_a_pause_begins_and_when_it_ends(site,
     assert await new_events(running) == []
 
     for hours, kubelet in ((1, lambda: running), (4, start_kubelet)):
-        pool.maintain(may_move=False, is_slow=True)
+        pool.maintain(is_slow=True)
         end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(marker.stat().st_mtime + hours * 3600))
         [paused] = await new_events(kubelet())
         assert paused[:3] == ("Node", "Warning", "VolumeQuotasPaused")
@@ -211,7 +318,7 @@ async def test_the_image_grows_ahead_of_a_writer_while_quotas_are_paused(site, m
     files, pool = await site.make("data", 128 * MIB), site.store.pool
     site.kill()
     monkeypatch.setattr(quota_pauses, "LEAST_METADATA", 0)
-    pool.maintain(may_move=False, is_slow=True)
+    pool.maintain(is_slow=True)
     assert not quotas.status(pool.path).is_enabled
     volumes, size = LocalDirectories(site.root).btrfs, pool.size
     for number in range(6):
@@ -288,6 +395,67 @@ async def test_image_grows_then_copies_give_way_then_space_returns(tmp_path):
         sh(f"umount {pool.path}; btrfs check --readonly {pool.path}.img")
         pool.open()
         assert sh(SUMS, files) == before
+
+
+async def returned(site, size, used):
+    """Return the node's copies, after it has filled up, and a claim with unsent writes has been closed."""
+    files, node = await site.make("data", size), NodeCopies(site.client, "node")
+    sh(f"head -c {used} /dev/urandom > table", files)
+    await site.take(["data"], "base")
+    sh("echo unsent > last; sync -f .", files)
+    await site.take(["data"], "unmerged")
+    bytes_below(site.files("data"))  # as the kubelet does at any time
+    room = (await site.disks.disk_capacity("node")).available_for_btrfs
+    await site.make("filler", room - 16 * MIB)
+    await node.close("pvc-data")
+    return node
+
+
+@pytest.mark.parametrize("disk", ["ext4", "btrfs"])
+async def test_a_retained_claim_needs_no_room_until_it_is_written(tmp_path, disk):
+    async with running_site(tmp_path / "site", disk=(disk, "1500M")) as site:
+        node, size = await returned(site, 200 * MIB, 60 * MIB), 200 * MIB
+        before = sh(SUMS, site.files("data", "unmerged"))
+        with pytest.raises(ApiError, match="not enough free storage"):
+            await site.make("kept", size)
+
+        await node.expect_retained("pvc-kept")
+        kept = await site.make("kept", size)
+        await site.share("data", "unmerged", "kept")
+        await site.activate("kept", "unmerged")
+        await site.drop("kept", "unmerged")
+        await node.demote("pvc-data", "unmerged")
+        await node.create_replica("pvc-data", size)
+        await site.drop("data", "unmerged")
+
+        assert sh(SUMS, kept) == before
+        await site.make("small", 4 * MIB)
+        with pytest.raises(ApiError, match="not enough free storage"):
+            await site.make("kept", size + MIB)
+        (kept / "in-use").touch()
+        if disk == "ext4":  # the claim cannot take what the others have reserved
+            await until(lambda: quotas.limit_of(site.files("kept")), "it has a limit", 100)
+            reserved = (await site.disks.disk_capacity("node")).volumes["pvc-filler"]
+            assert quotas.limit_of(site.files("kept")) < 60 * MIB + site.store.pool.free_bytes() - reserved
+
+        site.kill()
+        directories = LocalDirectories(site.root, lambda files: (files / "in-use").exists())
+        directories._reserve_for_pods()
+        assert directories.usage.retained() == {"pvc-kept"}
+        await directories.delete("pvc-filler")
+        directories._reserve_for_pods()
+        await directories.expect_retained("pvc-kept")  # a late repetition
+        assert not directories.usage.retained()
+
+
+async def test_the_copies_of_a_returning_node_count_against_its_reservation(site):
+    node = await returned(site, 200 * MIB, 100 * MIB)
+    await node.demote("pvc-data", "unmerged")
+    await site.drop("data", "unmerged")
+    site.kill()
+    directories = LocalDirectories(site.root)
+    space = directories.btrfs.space
+    assert 90 * MIB < space.spare("pvc-data") - space.spare() <= 100 * MIB
 
 
 async def test_deleted_claim_returns_its_space(site):
@@ -536,6 +704,6 @@ async def test_inconsistent_quotas_of_a_disk_with_btrfs_are_counted_again(tmp_pa
         sh("sync -f .", files)
         assert quotas.status(pool.path).is_inconsistent
 
-        pool.maintain(may_move=False)
+        pool.maintain()
 
         eventually(lambda: sh("sync -f .", files) or quotas.status(pool.path).is_exact, "the limits apply again")

@@ -12,6 +12,8 @@ import stat
 import struct
 import subprocess
 import sys
+import zlib
+from pathlib import Path
 
 import pytest
 
@@ -137,6 +139,39 @@ async def test_an_earlier_copy_of_a_database_is_sent_as_the_pages_that_have_chan
 
     assert described(west, "earlier") == described(east, "earlier")
     assert relay.sent < 3 * MIB
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+async def test_a_discarded_part_of_a_sparse_file_is_sent_without_the_hole_around_it(east, west, order):
+    files = await east.make("data")
+    await west.make("data")
+    fill = "for at in 0 9000 20000 20002 40959; do dd if=/dev/urandom of=vm/disk bs=1M seek=$at count=1; done"
+    sh(f"mkdir vm; {fill}; truncate -s 9G new emptied; echo x >> emptied; ln vm/disk link", files)
+    await east.take(["data"], order[0])
+    sh("for at in 9000 20000 40959; do fallocate -p -o ${at}M -l 1M vm/disk; done; mv vm moved", files)
+    sh("truncate -s 0 emptied; truncate -s 10G emptied; rm new; truncate -s 8G other", files)
+    await east.take(["data"], order[1])
+    await transfer(east, west, "data", "a")
+
+    assert await transfer(east, west, "data", "b", "a") < 4 * MIB  # even compressed, 1 GiB of zeros is more
+
+    assert sparse_files(west.files("data", "b")) == sparse_files(east.files("data", "b"))
+
+
+def sparse_files(root):
+    def parts(file):
+        end = 0
+        with contextlib.suppress(OSError):  # the rest is a hole
+            while True:
+                end = os.lseek(file, start := os.lseek(file, end, os.SEEK_DATA), os.SEEK_HOLE)
+                yield start, zlib.crc32(os.pread(file, end - start, start))
+
+    found = {}
+    for path in filter(Path.is_file, root.rglob("*")):
+        with path.open("rb") as file:
+            status = path.stat()
+            found[path.relative_to(root)] = status.st_size, status.st_mtime_ns, list(parts(file.fileno()))
+    return found
 
 
 async def test_every_kind_of_write_counts_as_a_change(east):

@@ -163,7 +163,7 @@ async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> 
     name = _retained_name(claim, copy)
     since = next((f" after {term.complete_until}" for term in member.record.terms if term.node == former.node), "")
     why = f"it has the files of {claim} from node {former.node}, with writes{since}{LACKED_BY_REPLICA}"
-    annotations = {SELECTED_NODE: former.node, RETAINED_REASON: why, RETAINED_SINCE: format_time(utc_now())}
+    annotations = {RETAINED_REASON: why, RETAINED_SINCE: format_time(utc_now())}
     manifest = {
         "metadata": {"name": name, "namespace": namespace, "labels": {RETAINED: "true"}, "annotations": annotations},
         "spec": {
@@ -176,7 +176,10 @@ async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> 
     try:
         with contextlib.suppress(AlreadyExists):
             await work.client.create(CLAIMS, manifest)
-        # The provisioner gives up a node that was full or not ready.
+        created = await work.client.get(CLAIMS, name, namespace=namespace)
+        if not created["spec"].get("dataSource"):  # a user's claim with this name must not get other files unreserved
+            await former.expect_retained(f"pvc-{created['metadata']['uid']}")
+        # This lets the provisioner begin, also after it has given up a node that was full or not ready.
         change = {"metadata": {"annotations": {SELECTED_NODE: former.node}}}
         await work.client.patch(CLAIMS, name, change, namespace=namespace)
         await wait_until_bound(work.client, namespace, name)

@@ -12,6 +12,7 @@
     DELETE /hanse/volumes/pvc-UID
     PUT    /hanse/replicas/pvc-UID?bytes=N   create a replica of another node's volume, or reserve more space for it
     DELETE /hanse/replicas/pvc-UID           412 if the directory is not a replica
+    PUT    /hanse/retained/pvc-UID           create this volume without a reservation, when it is requested
 
 The other paths are in instant_copies.py.
 """
@@ -47,6 +48,9 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
         return _json(capacity._asdict())
     if len(parts) == 2 and parts[0] == "replicas" and NAME.fullmatch(parts[1]):
         return await _replica(directories, request, parts[1])
+    if len(parts) == 2 and (request.method, parts[0]) == ("PUT", "retained") and NAME.fullmatch(parts[1]):
+        await directories.expect_retained(parts[1])
+        return _json({})
     if len(parts) != 2 or parts[0] != "volumes":
         return await instant_copies.answer(directories.btrfs, request, parts)
     if not NAME.fullmatch(parts[1]):

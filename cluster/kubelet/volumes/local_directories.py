@@ -29,7 +29,7 @@ from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.inventory import Inventory
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked, reserved_bytes
 from cluster.kubelet.volumes.local_images import grow_image, make_image
-from cluster.kubelet.volumes.local_usage import LocalUsage
+from cluster.kubelet.volumes.local_usage import RETAINED, LocalUsage
 from cluster.kubelet.volumes.mounts import kernel_lacks
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse, VolumeError
@@ -106,6 +106,21 @@ class LocalDirectories:
         """Create or grow a replica. An existing directory keeps its role. Raises NoSpace, VolumeError or OSError."""
         async with self._lock:
             await run_uninterrupted(asyncio.to_thread(self._make, name, size, False, True, as_replica=True))
+
+    async def expect_retained(self, name: str) -> None:
+        """
+        Let a volume that is about to be created do without a reservation. Raises OSError.
+
+        It gets files that this node already has, so it needs room only for the blocks that it alone holds later. Its
+        size is reserved when it is expanded, or when a Pod uses it and there is room.
+        """
+
+        def record() -> None:
+            if not self.usage.size(name):
+                write_atomically(self._reservations / f"{name}{RETAINED}", b"")
+
+        async with self._lock:
+            await run_uninterrupted(asyncio.to_thread(record))
 
     async def copy(
         self, name: str, size: int, source: str, *, as_image: bool = False, as_btrfs: bool = False, live: bool = False
@@ -209,7 +224,8 @@ class LocalDirectories:
         """Compare the disk with what the API expects until cancelled."""
         while True:
             async with self._lock:
-                await run_uninterrupted(asyncio.to_thread(self.inventory.check))
+                if not await run_uninterrupted(asyncio.to_thread(self.inventory.check)):
+                    await run_uninterrupted(asyncio.to_thread(self._reserve_for_pods))
             await asyncio.sleep(CHECK_SECONDS)
 
     async def run(self) -> None:
@@ -226,6 +242,17 @@ class LocalDirectories:
     def _require_disk(self) -> None:
         if fault := self.inventory.check():
             raise NoSpace(fault)
+
+    def _reserve_for_pods(self) -> None:
+        """Until there is room for its size, a retained volume can use only what no other volume has reserved."""
+        try:
+            for name in self.usage.retained():
+                if self._has_subvolume(name) and self._is_used(self._store.files(name)):
+                    with contextlib.suppress(NoSpace):
+                        self._reserve(name, self.usage.size(name), True, False, is_used=True)
+                        self.usage.forget(name)  # the next measurement gives it its limit
+        except (VolumeError, OSError) as error:
+            log.warning("cannot reserve space for a retained volume, will retry: %s", error)
 
     def _btrfs_obstacle(self) -> str:
         until, why = self._btrfs_failure
@@ -337,24 +364,31 @@ class LocalDirectories:
             raise NoSpace(f"not enough free storage in {self._root}: {error}") from error
         return self._place(name, as_image)
 
-    def _reserve(self, name: str, size: int, as_btrfs: bool, as_image: bool) -> int:
+    def _reserve(self, name: str, size: int, as_btrfs: bool, as_image: bool, *, is_used: bool = False) -> int:
         """Reserve space for a volume and return its previous reservation. Raises NoSpace or OSError."""
         self._reservations.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root.chmod(0o700)  # volumes are world-writable, so allow access only through mounts
         before = reserved_bytes(self._reservations / name)
-        if size > before:
+        is_retained = as_btrfs and name in self.usage.retained()
+        if is_retained and not before:
+            if not self._pool.open():
+                raise NoSpace("this node has no Btrfs volumes")
+            write_atomically(self._reservations / f"{name}.btrfs", b"")
+            write_atomically(self._reservations / name, b"%d" % size)
+        elif size > before or is_used:
             if as_btrfs and not before and (obstacle := self._btrfs_obstacle()):
                 raise NoSpace(obstacle)
-            disk_capacity = self._read_capacity()
+            disk_capacity, needed = self._read_capacity(), size if is_retained else size - before
             available = disk_capacity.available_for_btrfs if as_btrfs else disk_capacity.available
             available = disk_capacity.available_for_images if as_image else available
-            if size - before > available:
-                text = f"{size - before} more bytes are needed, {max(available, 0)} are available"
+            if needed > available:
+                text = f"{needed} more bytes are needed, {max(available, 0)} are available"
                 raise NoSpace(f"not enough free storage in {self._root}: {text}")
             if as_btrfs:
                 self._provide_btrfs(name, size)
                 write_atomically(self._reservations / f"{name}.btrfs", b"")
             write_atomically(self._reservations / name, b"%d" % size)
+            (self._reservations / f"{name}{RETAINED}").unlink(missing_ok=True)
         return before
 
     def _provide_btrfs(self, name: str, size: int) -> None:
@@ -372,7 +406,7 @@ class LocalDirectories:
         for path in (self._root / name, self._reservations / f"{name}.new"):  # the latter is incomplete
             if path.is_dir():
                 path.rename(self._deleted / f"{name}.{time.time_ns()}")
-        for left in (name, f"{name}.lock", f"{name}.btrfs"):
+        for left in (name, f"{name}.lock", f"{name}.btrfs", f"{name}{RETAINED}"):
             (self._reservations / left).unlink(missing_ok=True)
         self.usage.forget(name)
         self.inventory.forget(name)
@@ -397,13 +431,18 @@ class LocalDirectories:
         }
         # Used space is already excluded from `free`, so subtract only the unused part of each reservation.
         is_native = self._pool.is_native
-        pooled = {} if is_native else self.usage.reserved_in_btrfs()
-        unused = sum(max(0, size - self.usage.used(name)) for name, size in reserved.items() if name not in pooled)
+        apart = self.usage.retained() if is_native else self.usage.reserved_in_btrfs().keys()
+        unused = sum(max(0, size - self._used(name)) for name, size in reserved.items() if name not in apart)
         kept_free = max(capacity * RESERVED_SHARE // 100, disk.threshold)
         available = free - unused - kept_free
         for_btrfs = available if is_native else self.btrfs.space.reservable(available)
         for_images = min(available, free - unused - disk.threshold - disk.margin)
         return DiskCapacity(capacity, available, reserved, is_native, for_btrfs, for_images)
+
+    def _used(self, name: str) -> int:
+        if (used := self.usage.used(name)) or not self._has_subvolume(name):
+            return used
+        return self.btrfs.space.in_copies(name)
 
     def _remove_deleted(self) -> bool:
         """Remove the deleted volumes. Return False if any must be retried."""

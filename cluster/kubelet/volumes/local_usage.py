@@ -14,6 +14,8 @@ SHARE_OF_TIME = 20
 """Measuring a volume may use at most 1/20 of the elapsed time."""
 FRESH_SECONDS = 10.0
 _MAX_MARGIN = 20 * 2**30
+RETAINED = ".retained"
+"""The suffix of the record that a volume's size is not set aside. See LocalDirectories.expect_retained."""
 
 
 class Disk(NamedTuple):
@@ -62,6 +64,9 @@ class LocalUsage:
 
     def reserved_in_btrfs(self) -> dict[str, int]:
         return self._sizes(name.removesuffix(".btrfs") for name in self._entries() if name.endswith(".btrfs"))
+
+    def retained(self) -> set[str]:
+        return {name.removesuffix(RETAINED) for name in self._entries() if name.endswith(RETAINED)}
 
     def _entries(self) -> list[str]:
         try:

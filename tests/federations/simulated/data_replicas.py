@@ -103,6 +103,8 @@ class _Kubelets(Kubelets):
                 if node in self._storage.roles[volume] and disk.role(volume)[0] is not Role.REPLICA:
                     raise HasFiles(f"volume {volume} is not a replica")
                 self._storage.remove(volume, node)
+            case "PUT", ["retained", _]:
+                pass  # this provisioner reserves nothing
             case "PUT", ["volumes", volume, "close"]:
                 roles.close(disk, volume)
             case "PUT", ["volumes", volume, "open"]:

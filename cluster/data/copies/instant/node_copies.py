@@ -1,7 +1,9 @@
 """The directories of replicated volumes on one node, whether that has their current files or not."""
 
+import contextlib
+
 from cluster.client.rest import ApiClient
-from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume, node_path
+from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume, Unavailable, node_path
 from cluster.data.copies.instant.exchanges import Exchanges
 
 REPLICA_PREFIX = "replica-"
@@ -22,6 +24,11 @@ class NodeCopies(InstantCopies):
     async def delete_replica(self, volume: str) -> None:
         """It fails for a directory with another role."""
         await self._change("DELETE", node_path(self.node, "replicas", volume), dict)
+
+    async def expect_retained(self, volume: str) -> None:
+        """Let the node create the volume without reserving its size, because it gets files that the node has."""
+        with contextlib.suppress(Unavailable):  # a kubelet of 0.6.0 reserves it
+            await self._change("PUT", node_path(self.node, "retained", volume), dict)
 
     async def close(self, volume: str) -> None:
         """Keep Pods from mounting the volume. It fails while one has mounted it."""

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs import trees
 from cluster.kubelet.volumes.btrfs.ioctls import ioctl
+from cluster.kubelet.volumes.btrfs.mover import Mover
 from cluster.process.file_trees import opened_directory
 
 _RESIZE, _SPACES, _SCRUB, _DEVICE = 0x50009403, 0xC0109414, 0xC400941B, 0xD000941E
@@ -53,21 +54,25 @@ def places(path: Path) -> list[range]:
     return [range(item.offset, item.offset + struct.unpack_from("<24xQ", item.data)[0]) for item in found]
 
 
-def resize(path: Path, size: int) -> None:
-    """Shrinking first moves the chunks that end beyond `size`."""
-    _call(path, _RESIZE, struct.pack("=q4088s", 0, str(size).encode()))
+def grow(path: Path, size: int) -> None:
+    _call(path, _RESIZE, _size(size))
 
 
-def duplicate_one(path: Path) -> None:
+def shrink(mover: Mover, path: Path, size: int) -> None:
+    """This first moves the chunks that end beyond `size`."""
+    mover.request(path, _RESIZE, _size(size))
+
+
+def duplicate_one(mover: Mover, path: Path) -> None:
     """Rewrite a chunk of metadata that has only one copy. The kernel does so in transactions."""
     convert = _FILTER.pack(0, 0, _DUPLICATED, _CONVERT | _SOFT | _AT_MOST, 1)
-    _balance(path, _METADATA | _SYSTEM, bytes(_FILTER.size) + convert + convert)
+    _balance(mover, path, _METADATA | _SYSTEM, bytes(_FILTER.size) + convert + convert)
 
 
-def merge_one(path: Path, room: int) -> None:
+def merge_one(mover: Mover, path: Path, room: int) -> None:
     """Free a chunk of data that is partly empty and has at most `room` bytes, if there is one."""
     percent = min(max(100 * room // max(map(len, places(path))), 0), 75)
-    _balance(path, 1, _FILTER.pack(0, percent, 0, _BY_USAGE | _AT_MOST, 1))
+    _balance(mover, path, 1, _FILTER.pack(0, percent, 0, _BY_USAGE | _AT_MOST, 1))
 
 
 def scrub(path: Path, place: range) -> int:
@@ -86,8 +91,12 @@ def error_count(path: Path) -> int:
         return 0
 
 
-def _balance(path: Path, kinds: int, filters: bytes) -> None:
-    _call(path, _BALANCE, (struct.pack("=QQ", kinds, 0) + filters).ljust(1024, b"\0"))
+def _size(size: int) -> bytes:
+    return struct.pack("=q4088s", 0, str(size).encode())
+
+
+def _balance(mover: Mover, path: Path, kinds: int, filters: bytes) -> None:
+    mover.request(path, _BALANCE, (struct.pack("=QQ", kinds, 0) + filters).ljust(1024, b"\0"))
 
 
 def _call(path: Path, request: int, arguments: bytes) -> bytearray:

@@ -1,8 +1,14 @@
-"""The system call ioctl, for arguments of any size."""
+"""
+The system call ioctl, for arguments of any size.
+
+`python ioctls.py DESCRIPTOR REQUEST HEX` makes one request for mover.py, and exits with its error number.
+"""
 
 import ctypes
+import errno
 import os
 import sys
+import threading
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -19,3 +25,21 @@ def ioctl(descriptor: int, request: int, arguments: bytearray) -> int:
     if result < 0:
         raise OSError(number := ctypes.get_errno(), os.strerror(number))
     return result
+
+
+def _exit_with_parent() -> None:
+    os.read(0, 1)
+    os._exit(errno.ECANCELED)
+
+
+def _main(descriptor: str, request: str, arguments: str) -> int | None:
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    try:
+        has_failed = ioctl(int(descriptor), int(request), bytearray.fromhex(arguments))
+    except OSError as error:
+        return error.errno
+    return errno.EBUSY if has_failed else 0  # Btrfs has error numbers of its own
+
+
+if __name__ == "__main__":
+    sys.exit(_main(*sys.argv[1:]))

@@ -47,6 +47,12 @@ class Limits:
         grown = self._counted.get(volume, 0) - self._overwritten.get(volume, 0)
         return max(self._usage.last(volume), grown if grown > _NEARLY else 0)
 
+    def held_alone(self, volume: str) -> int:
+        """Return the space that no other volume or copy shares. Without the kernel's count, that is all of it."""
+        if self._store.pool.open() and volume in self._store.volumes() and self.status().is_exact:
+            return quotas.exclusive(self._store.files(volume))
+        return self._usage.last(volume)
+
     def is_enforced(self, volume: str) -> bool:
         return self._store.has_fitted(volume) and self.status().is_enabled
 
@@ -61,7 +67,7 @@ class Limits:
         # The kernel's number comes first, so that files that grow meanwhile do not pass for overwritten data.
         counted = quotas.counted(files) if status.is_exact else None
         subvolume, use = subvolumes.id_of(files), self._usage.measure(volume)
-        if use.bytes <= size and status.is_enabled:
+        if use.bytes <= size and status.is_enabled and volume not in self._usage.retained():
             self._store.mark_fitted(volume, subvolume)
         if counted is not None:
             self._overwritten[volume] = max(counted - use.bytes, 0)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster.kubelet.volumes import disks
 from cluster.kubelet.volumes.btrfs import chunks, quota_pauses, quotas, subvolumes
+from cluster.kubelet.volumes.btrfs.mover import Move, Mover
 from cluster.kubelet.volumes.btrfs.sizing import Fill
 from cluster.kubelet.volumes.local_images import allocate_holes, make_image
 from cluster.kubelet.volumes.loop_devices import attached, device_of, fit, forbid_discard
@@ -33,6 +34,7 @@ class Pool:
         """`root` is the directory of the local volumes."""
         self._root, self._image = root, root / f"{DIRECTORY}.img"
         self.path = root / DIRECTORY
+        self.mover = Mover()
 
     @property
     def is_native(self) -> bool:
@@ -54,6 +56,7 @@ class Pool:
 
     def provide(self, size: int) -> None:
         """Create the pool, or grow its image to `size`."""
+        self.mover.stop()
         with self._locked():
             self.path.mkdir(0o700, exist_ok=True)
             if self.is_native:
@@ -67,6 +70,7 @@ class Pool:
 
     def remove(self) -> None:
         """Delete the image. The caller knows that it has no subvolumes."""
+        self.mover.stop()
         with self._locked():
             if self.path.is_mount():
                 unmount(self.path)
@@ -83,19 +87,19 @@ class Pool:
     def shrink(self, size: int) -> None:
         """If this is interrupted, the file is larger than its file system, which `maintain` repairs."""
         with self._locked():
-            chunks.resize(self.path, size)
+            chunks.shrink(self.mover, self.path, size)
             subvolumes.sync(self.path)
             os.truncate(self._image, size)
             if device := device_of(self._image):
                 fit(device)
 
-    def maintain(self, *, may_move: bool, is_slow: bool = False) -> None:
+    def maintain(self, *, is_slow: bool = False) -> None:
         """
         Repair what other programs do to the pool, and give an image of an earlier release what a new one has.
 
         If the kernel `is_slow` to free deleted copies, the image does without quotas for a while.
         """
-        if not self.open():
+        if not self.open() or self.mover.is_active:
             return
         if (status := quotas.status(self.path)).is_inconsistent and not status.is_counting:
             quotas.count_again(self.path)  # no limit applies until then, also on a disk that has Btrfs itself
@@ -112,16 +116,24 @@ class Pool:
                 quotas.remove_unused(self.path)
             disk = os.statvfs(self._root)
             allocate_holes(self._image, disk.f_bavail * disk.f_frsize)
-            if may_move and (status.is_exact or is_paused):
-                self._arrange_metadata()
 
-    def _arrange_metadata(self) -> None:
+    def move_for_metadata(self) -> Move | None:
+        """Return a step toward duplicated metadata with room to grow, if one is needed."""
+        if not self._image.exists() or not (quotas.status(self.path).is_exact or quota_pauses.is_paused(self.path)):
+            return None
         fill, metadata = self.fill(), chunks.metadata(self.path)
         unallocated = fill.size - fill.allocated
-        if not metadata.is_duplicated and unallocated > 2 * metadata.size + _FOR_METADATA:
-            chunks.duplicate_one(self.path)
-        elif fill.lacks_metadata and unallocated < _FOR_METADATA // 4 and fill.free > 2 * _FOR_METADATA:
-            chunks.merge_one(self.path, fill.free - _FOR_METADATA)
+        may_duplicate = not metadata.is_duplicated and unallocated > 2 * metadata.size + _FOR_METADATA
+        may_merge = fill.lacks_metadata and unallocated < _FOR_METADATA // 4 and fill.free > 2 * _FOR_METADATA
+
+        def move() -> bool:
+            if may_duplicate:
+                chunks.duplicate_one(self.mover, self.path)
+            else:
+                chunks.merge_one(self.mover, self.path, fill.free - _FOR_METADATA)
+            return False
+
+        return move if may_duplicate or may_merge else None
 
     def _format(self, size: int) -> None:
         new = self._image.with_suffix(".new")
@@ -151,7 +163,7 @@ class Pool:
     def _fill_image(self) -> None:
         if chunks.device_bytes(self.path)[1] < self.size and (device := device_of(self._image)):
             fit(device)
-            chunks.resize(self.path, self.size)
+            chunks.grow(self.path, self.size)
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:

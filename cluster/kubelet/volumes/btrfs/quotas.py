@@ -13,7 +13,7 @@ _CONTROL, _CREATE, _LIMIT, _RESCAN = 0xC0109428, 0x4010942A, 0x8030942B, 0x40409
 _ROOT_TREE, _QUOTA_TREE = 1, 8
 _ROOT, _STATUS, _INFO, _LIMITS = 132, 240, 242, 244
 _COUNTING, _INCONSISTENT, _SIMPLE = 2, 4, 8
-_SECOND, _THIRD = struct.Struct("<8xQ"), struct.Struct("<16xQ")
+_SECOND, _THIRD, _FOURTH = struct.Struct("<8xQ"), struct.Struct("<16xQ"), struct.Struct("<24xQ")
 _MAX_REFERENCED = 1
 _UNLIMITED, _LAST_SUBVOLUME = 2**64 - 1, 2**48 - 1
 
@@ -57,6 +57,11 @@ def count_again(path: Path) -> None:
 def counted(subvolume: Path) -> int:
     """Return the data and metadata that a subvolume referred to at the last commit."""
     return _read(subvolume, _INFO, _SECOND)
+
+
+def exclusive(subvolume: Path) -> int:
+    """Return the part of `counted` to which no other subvolume refers."""
+    return _read(subvolume, _INFO, _FOURTH)
 
 
 def limit_of(subvolume: Path) -> int:

@@ -20,7 +20,7 @@ from typing import TypeVar
 import msgspec
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import backward, frames, subvolumes
+from cluster.kubelet.volumes.btrfs import aligning, frames, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import LEAST_BYTES, Position
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.btrfs.transfers import Header, Transfer, base_files, base_id
@@ -104,6 +104,8 @@ class Sender:
         """The volume, the copy and the base of each."""
         self.gate = asyncio.Lock()
         """No stream begins while this is held."""
+        self.is_asked = asyncio.Event()
+        """Each stream sets it before the gate."""
         self.in_kernel: set[Future[None]] = set()
         """The sends that have not returned. That of a closed stream continues until its next write."""
 
@@ -116,6 +118,7 @@ class Sender:
 
         header = await asyncio.to_thread(describe)
         for position in dict.fromkeys((wanted, Position())):
+            self.is_asked.set()
             async with self.gate:
                 stream, is_needed = self._stream(transfer, position.offset), True
             stream.readers += 1
@@ -163,10 +166,11 @@ class Sender:
                 self._close(stream)
         store, (volume, copy, base_copy) = self._store, name
         files, base = store.copy_files(volume, copy), base_files(store, transfer)
-        if base is not None and store.record(volume, base_copy).time > store.record(volume, copy).time:
-            stream = _Stream(backward.aligned(store, files, base), base)
-        else:
+        if base is None:
             stream = _Stream(contextlib.nullcontext(files), base)
+        else:
+            is_later = store.record(volume, base_copy).time <= store.record(volume, copy).time
+            stream = _Stream(aligning.aligned(store, files, base, is_later=is_later), base)
         self._streams[stream] = name
         self._store.transfers += 1
         self.in_kernel.add(stream.sent)

@@ -23,6 +23,11 @@ class Demand(NamedTuple):
         """What Pods can write between two measurements, without getting larger files."""
         return 256 * _MIB + min(self.reserved // 8, 4096 * _MIB)
 
+    @property
+    def least_free(self) -> int:
+        """With less, an application would soon fail to write."""
+        return self.cushion * 3 // 4
+
 
 class Fill(NamedTuple):
     """A measurement of the file system."""

@@ -6,12 +6,14 @@ The image grows first. If it cannot, streams stop, and then the copies of runnin
 
 import logging
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 from cluster.api.storage.volume_problems import Reason, VolumeProblem
 from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import checkpoints, chunks, sizing, trees
 from cluster.kubelet.volumes.btrfs.limits import Limits
+from cluster.kubelet.volumes.btrfs.mover import Move
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.local_usage import LocalUsage, in_units
 from cluster.kubelet.volumes.mounts import read_mounts
@@ -44,14 +46,18 @@ class Space:
 
     def provide(self, name: str, size: int) -> None:
         """Make room for a volume that is about to reserve `size`."""
-        reserved, self._unclaimed = self._usage.reserved_in_btrfs(), (0.0, 0)
+        reserved, self._unclaimed = self._set_aside(self._usage.reserved_in_btrfs()), (0.0, 0)
         self._pool.provide(sizing.least_size(sum((reserved | {name: size}).values())))
         if name in self._store.volumes():
             self.limits.expand(name, size - reserved.get(name, size))
 
     def reservable(self, available: int) -> int:
         """Return how much more the volumes in the image can reserve, if the disk has these bytes available."""
-        taken = sum(max(size, self._usage.last(name)) for name, size in self._usage.reserved_in_btrfs().items())
+        retained = self._usage.retained()
+        taken = sum(
+            self.limits.held_alone(name) if name in retained else max(size, self._usage.last(name))
+            for name, size in self._usage.reserved_in_btrfs().items()
+        )
         return sizing.reservable(self._pool.size + self._room_on_disk(available)) - taken
 
     def fit(self) -> None:
@@ -61,6 +67,10 @@ class Space:
             self._share()
             return
         demand, now = self._demand(), monotonic()
+        if self._pool.mover.is_active:
+            if self._pool.free_bytes() >= demand.least_free:
+                return
+            self._pool.mover.stop()
         if not demand.reserved and self._store.is_empty():
             self._pool.remove()
             return
@@ -77,22 +87,28 @@ class Space:
         if unfitted := list(self._unfitted()):
             self.limits.share(unfitted, self.spare())
 
-    def shrink(self) -> bool:
-        """Give some space back to the host, if the volumes have not needed it for a while. Return whether it did."""
+    def move_to_shrink(self) -> Move | None:
+        """Return a step that gives space back to the host, if the volumes have not needed it for a while."""
         now, demand = monotonic(), self._demand()
         is_due = now >= self._shrink_at or now < self._deleted_at + SHRINK_AFTER_SECONDS or self._usage.disk().is_low
         if self._pool.is_native or not (is_due and demand.reserved):
-            return False
+            return None
         fill, wanted, places = self._pool.fill(), self._wanted_size(demand), chunks.places(self._pool.path)
         if (size := sizing.next_smaller(fill, wanted, places)) < fill.size:
-            self._pool.shrink(size)
-            log.info("shrank the image of the Btrfs volumes to %s", in_units(size))
-            return True
+            return partial(self._shrink, size)
         if wanted >= fill.size or fill.allocated == self._merged_at:
-            return False
-        chunks.merge_one(self._pool.path, fill.free - demand.cushion)
+            return None
+        return partial(self._merge, fill.allocated, fill.free - demand.cushion)
+
+    def _shrink(self, size: int) -> bool:
+        self._pool.shrink(size)
+        log.info("shrank the image of the Btrfs volumes to %s", in_units(size))
+        return True
+
+    def _merge(self, allocated: int, room: int) -> bool:
+        chunks.merge_one(self._pool.mover, self._pool.path, room)
         self._merged_at = self._pool.fill().allocated
-        if has_merged := self._merged_at < fill.allocated:
+        if has_merged := self._merged_at < allocated:
             self._merged_at = 0
         return has_merged
 
@@ -111,12 +127,21 @@ class Space:
         Measuring reads all volumes. So while there is plenty of room, streams share a recent measurement.
         """
         until, spare = self._unclaimed
-        if monotonic() < until and spare > credit * (4 + 2 * self._store.transfers):
+        if monotonic() < until and spare > self._plenty(credit):
             self._unclaimed = until, spare - credit
             return spare
+        if self._pool.mover.is_active and not self.present_room(volume, credit):
+            self._pool.mover.stop()
         self.fit()
         self._unclaimed = monotonic() + _SHARED_SECONDS, self.spare() - credit
         return self.spare(volume)
+
+    def present_room(self, volume: str, credit: int) -> int:
+        """Like `room_for`, but it changes nothing, and returns 0 unless there is plenty of room."""
+        return spare if (spare := self.spare(volume)) > self._plenty(credit) else 0
+
+    def _plenty(self, credit: int) -> int:
+        return credit * (4 + 2 * self._store.transfers)
 
     def is_ample(self) -> bool:
         """Return whether all volumes could fill their claims and rewrite all files, without any copy being deleted."""
@@ -134,7 +159,7 @@ class Space:
             return self._usage.disk().is_short
         demand = self._demand()
         has_grown = self._pool.size > sizing.least_size(demand.reserved)
-        return self._pool.free_bytes() < demand.cushion * 3 // 4 or (has_grown and self._usage.disk().is_short)
+        return self._pool.free_bytes() < demand.least_free or (has_grown and self._usage.disk().is_short)
 
     def is_overdrawn(self) -> bool:
         """Return whether the image lacks room for what its volumes have reserved."""
@@ -180,6 +205,12 @@ class Space:
             )
             yield VolumeProblem(Reason.IMAGE_FILLING_UP, text, is_critical=free < _FULL)
 
+    def in_copies(self, volume: str) -> int:
+        """Return what a standby or a replica uses of its reservation. Its files are in its copies."""
+        saved = checkpoints.read(self._store, volume)
+        copies = (*self._store.copies(volume), *([saved.copy] if saved else ()))
+        return max([self.streamed.get(volume, 0), *(copy.received_bytes for copy in copies)])
+
     def _held_by(self, volume: str, names: list[str]) -> int:
         copies = [self._store.copy_files(volume, name) for name in names]
         return trees.data_bytes(copies, without=self._store.files(volume))
@@ -189,25 +220,28 @@ class Space:
         return max(min(available, disk.free - disk.threshold) - disk.margin, 0)
 
     def _wanted_size(self, demand: sizing.Demand) -> int:
-        extra = sum(sizing.room_to_grow(self._usage.last(name)) for name in self._unfitted())
+        growing = set(self._unfitted()) - self._usage.retained()
+        extra = sum(sizing.room_to_grow(self._usage.last(name)) for name in growing)
         return sizing.wanted_size(demand, self._pool.fill(), extra)
 
     def _unfitted(self) -> Iterator[str]:
-        """Yield the volumes that were already too large when they got a limit."""
-        reserved = self._usage.reserved_in_btrfs()
+        """Yield the volumes that were already too large when they got a limit, and the retained ones."""
+        reserved = self._set_aside(self._usage.reserved_in_btrfs())
         for name in self._store.volumes():
             if self._usage.last(name) > reserved.get(name, 0) > 0 and not self._store.has_fitted(name):
                 yield name
 
+    def _set_aside(self, sizes: dict[str, int]) -> dict[str, int]:
+        """A retained volume counts like one with a single byte, which its files have outgrown."""
+        return sizes | dict.fromkeys(sizes.keys() & self._usage.retained(), 1)
+
     def _demand(self, own: str = "") -> sizing.Demand:
-        reserved = self._usage.reserved() if self._pool.is_native else self._usage.reserved_in_btrfs()
+        reserved = self._set_aside(self._usage.reserved() if self._pool.is_native else self._usage.reserved_in_btrfs())
         volumes, promised, excess = set(self._store.volumes()), 0, 0
         for name, size in reserved.items():
             used = size if name.startswith("snap-") else self.limits.used(name)
             excess += max(used - size, 0)
-            if name in volumes and not used:  # the files of a standby are in its copies
-                saved = checkpoints.read(self._store, name)
-                copies = (*self._store.copies(name), *([saved.copy] if saved else ()))
-                used = max([self.streamed.get(name, 0), *(copy.received_bytes for copy in copies)])
+            if name in volumes and not used:
+                used = self.in_copies(name)
             promised += max(size - used, 0) if name != own else 0
         return sizing.Demand(sum(reserved.values()), promised, excess)

@@ -25,7 +25,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.api.storage.local_volumes import Role
-from cluster.kubelet.volumes.btrfs import quotas, sizing, subvolumes
+from cluster.kubelet.volumes.btrfs import quotas, sizing, subvolumes, trees
 from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
 from cluster.kubelet.volumes.mounts import read_mounts
@@ -55,7 +55,7 @@ class Record(msgspec.Struct, frozen=True):
     order: int = 0
     """Higher in a copy that the volume got later."""
     received_bytes: int = 0
-    """What the volume's copies held when last measured, plus what streams have written since. 0 in a local copy."""
+    """What the volume's copies held when last measured, plus what streams have written since. 0 in a new local copy."""
     space_percent: int = 0
     """Makes the copy expendable: it is deleted before all copies hold more than this share of the volume's size."""
     kept_until: Annotated[dt.datetime, msgspec.Meta(tz=True)] | None = None
@@ -83,7 +83,7 @@ class Store:
         self._records: dict[str, tuple[tuple[int, int], list[Record]]] = {}
         """By volume, with the version of their directory. Its time is too coarse for this process's own changes."""
         self.transfers = 0
-        """The number of running streams. Older kernels cannot move data during one."""
+        """The number of running streams."""
 
     def volumes(self) -> list[str]:
         return _names_in(self._volumes)
@@ -206,7 +206,11 @@ class Store:
             self.add_volume(volume, work)
 
     def make_replica(self, volume: str) -> None:
-        """Delete the volume's files, and keep its copies."""
+        """Delete the volume's files, and keep its copies, which then count against its reservation."""
+        held = trees.held_bytes([self.files(volume)])
+        for copy in self.copies(volume):
+            with contextlib.suppress(Missing):  # it was deleted to make room
+                self._change_record(volume, copy.name, received_bytes=held)
         with self.working() as work:
             self._prepare_empty(volume, work, as_replica=True)
             with self._lock:
@@ -266,9 +270,12 @@ class Store:
 
     def make_expendable(self, volume: str, name: str, space_percent: int, until: dt.datetime | None = None) -> None:
         """With 0, the copy lasts again."""
+        self._change_record(volume, name, space_percent=space_percent, kept_until=until)
+
+    def _change_record(self, volume: str, name: str, **fields: object) -> None:
         with self._lock:
             record = self.record(volume, name)
-            if (changed := msgspec.structs.replace(record, space_percent=space_percent, kept_until=until)) != record:
+            if (changed := msgspec.structs.replace(record, **fields)) != record:
                 self._records.pop(volume, None)
                 write_atomically(self.copy_files(volume, name).with_name(_RECORD), msgspec.json.encode(changed))
 

@@ -21,7 +21,7 @@ _INFO, _INFO_FIELDS = 0x81F8943C, struct.Struct("=280xQ8x16s16s24xQ144x")
 """The last transaction that changed a subvolume, its UUID, that of its source, and the transaction that created it."""
 _READ_ONLY = 2
 _NAMED, _SNAPSHOT_ARGUMENTS = struct.Struct("=q4088s"), struct.Struct("=qQQ32x4040s")
-_LOOK_UP_ARGUMENTS, _SEND_ARGUMENTS = struct.Struct("=QQ4080x"), struct.Struct("=qQQQQ32x")
+_LOOK_UP_ARGUMENTS, _SEND_ARGUMENTS = struct.Struct("=QQ4080s"), struct.Struct("=qQQQQ32x")
 _CHILD_COUNT = 4088
 _CURRENT_DIRECTORY, _EXCHANGE = -100, 2
 
@@ -98,6 +98,11 @@ def equals(copy: Path, source: Path) -> bool:
     return origin == identity and changed <= taken
 
 
+def created_in(path: Path) -> int:
+    """Return the transaction that has created a subvolume."""
+    return _info(path)[3]
+
+
 def _info(path: Path) -> tuple[int, bytes, bytes, int]:
     with opened_directory(path) as files:
         fcntl.ioctl(files, _INFO, result := bytearray(_INFO_FIELDS.size))
@@ -118,10 +123,20 @@ def exchange(first: Path, second: Path) -> None:
 
 
 def id_of(path: Path) -> int:
-    arguments = bytearray(_LOOK_UP_ARGUMENTS.pack(0, ROOT_INODE))
+    return _look_up(path, ROOT_INODE)[0]
+
+
+def path_of(subvolume: Path, inode: int) -> Path:
+    """Return one of the inode's paths, relative to the subvolume."""
+    return Path(os.fsdecode(_look_up(subvolume, inode)[1].partition(b"\0")[0]))
+
+
+def _look_up(path: Path, inode: int) -> tuple[int, bytes]:
+    arguments = bytearray(_LOOK_UP_ARGUMENTS.pack(0, inode, b""))
     with opened_directory(path) as files:
         ioctl(files, _LOOK_UP, arguments)
-    return int(_LOOK_UP_ARGUMENTS.unpack(arguments)[0])
+    subvolume, _, name = _LOOK_UP_ARGUMENTS.unpack(arguments)
+    return subvolume, name
 
 
 def _named(name: str) -> bytearray:

@@ -30,19 +30,36 @@ class Item(NamedTuple):
 def items(path: Path, tree: int = 0, first: Key = (0, 0, 0), last: Key = (_LAST, 255, _LAST)) -> Iterator[Item]:
     """Yield a range of a tree. The tree 0 is the subvolume at `path`."""
     with opened_directory(path) as files:
-        while first <= last:
-            key = _KEY.pack(
-                tree, first[0], last[0], first[2], last[2], 0, _LAST, first[1], last[1], _BUFFER_BYTES, _BUFFER_BYTES
-            )
-            ioctl(files, _SEARCH, result := bytearray(key + bytes(_BUFFER_BYTES)))
-            if not (count := _FOUND.unpack_from(result)[0]):
-                return
-            end = _KEY.size
-            for _ in range(count):
-                number, offset, kind, length = _HEADER.unpack_from(result, end)
-                end += _HEADER.size + length
-                yield Item(number, kind, offset, bytes(result[end - length : end]))
+        while first <= last and (found := _search(files, tree, first, last)):
+            yield from found
+            number, kind, offset, _ = found[-1]
             first = (number, kind, offset + 1) if offset < _LAST else (number, kind + 1, 0)
+
+
+def changed_objects(subvolume: Path, since: int) -> Iterator[Item]:
+    """
+    Yield at least the first item of each object, if that was written in the transaction `since` or later.
+
+    The kernel skips the older blocks of the tree, and this skips most extents of a large file.
+    """
+    with opened_directory(subvolume) as files:
+        number = 0
+        while number <= _LAST and (found := _search(files, 0, (number, 0, 0), (_LAST, 255, _LAST), since)):
+            yield from found
+            number = found[-1].object + 1
+
+
+def _search(files: int, tree: int, first: Key, last: Key, since: int = 0) -> list[Item]:
+    key = _KEY.pack(
+        tree, first[0], last[0], first[2], last[2], since, _LAST, first[1], last[1], _BUFFER_BYTES, _BUFFER_BYTES
+    )
+    ioctl(files, _SEARCH, result := bytearray(key + bytes(_BUFFER_BYTES)))
+    found, end = [], _KEY.size
+    for _ in range(_FOUND.unpack_from(result)[0]):
+        number, offset, kind, length = _HEADER.unpack_from(result, end)
+        end += _HEADER.size + length
+        found.append(Item(number, kind, offset, bytes(result[end - length : end])))
+    return found
 
 
 def held_bytes(subvolumes: Iterable[Path]) -> int:

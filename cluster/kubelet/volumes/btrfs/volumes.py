@@ -3,16 +3,19 @@
 import asyncio
 import contextlib
 import logging
+import platform
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 from cluster.clock import monotonic
-from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, receiver, sizing, subvolumes, transfers
+from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.cleaning import Cleaning, deleted_subvolumes
+from cluster.kubelet.volumes.btrfs.mover import Move, Stopped, allows_sends
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.quota_pauses import PauseEvents
+from cluster.kubelet.volumes.btrfs.receiver import CREDIT
 from cluster.kubelet.volumes.btrfs.scrubbing import Scrubbing
 from cluster.kubelet.volumes.btrfs.sending import Sender
 from cluster.kubelet.volumes.btrfs.space import Space
@@ -30,6 +33,8 @@ CHECK_SECONDS, CARE_SECONDS = 2.0, 10.0
 _CLEANING_SECONDS = 10.0
 """How long the kernel gets to free the space of deleted copies."""
 _RETRY_SECONDS = 120.0
+MOVE_SECONDS, GATE_SECONDS = 30.0, 3.0
+"""For how long a move of chunks may delay the freeing of deleted copies, and make a send wait."""
 _REST = 20
 """A check reads all volumes, so changes bring the next one forward only after this many times its duration."""
 _SLACK = 2**30
@@ -60,6 +65,7 @@ class BtrfsVolumes:
         self._pause_events = PauseEvents()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
+        self._is_streaming = asyncio.Event()
         self._give_way_at = 0.0
         self._fitted = 0.0, 0
         """Until when the last check counts if nothing is written, and what was free then."""
@@ -74,7 +80,7 @@ class BtrfsVolumes:
             tasks.create_task(self._repeat("maintain", self._report_and_maintain))
             tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
             tasks.create_task(self._repeat("measure the CPU load beside", self._sample_load))
-            tasks.create_task(self._repeat("shrink", self._shrink))
+            tasks.create_task(self._repeat("rearrange", self._rearrange))
             tasks.create_task(self._repeat("scrub", self.scrubbing.run_if_due))
 
     def activate(self, volume: str, name: str, *, replace: bool) -> None:
@@ -97,13 +103,14 @@ class BtrfsVolumes:
     async def receive(self, transfer: transfers.Transfer, chunks: AsyncIterable[bytes]) -> None:
         volume = transfer.volume
 
-        def measure_room(written: int) -> int:
-            self.space.streamed[volume] = written
-            return self.space.room_for(volume, receiver.CREDIT)
-
         async def room(written: int) -> int:
-            return await self._locked(partial(measure_room, written))
+            """The lock is only needed for growing the image, and its holder may be measuring a large volume."""
+            self.space.streamed[volume] = written
+            if self._lock.locked() and (spare := await asyncio.to_thread(self.space.present_room, volume, CREDIT)):
+                return spare
+            return await self._locked(partial(self.space.room_for, volume, CREDIT))
 
+        self._is_streaming.set()
         size = await asyncio.to_thread(self._usage.size, volume)
         self._receiving[ended := asyncio.Event()] = transfer
         try:
@@ -160,7 +167,8 @@ class BtrfsVolumes:
     def _settle(self) -> int:
         """Return the free bytes. Btrfs updates its numbers when it commits, which it otherwise does every 30 s."""
         self.store.sweep()
-        if self.cleaning.observe(deleted_subvolumes(self.store.pool.path), monotonic()):
+        deleted = set[int]() if self.store.pool.mover.is_active else deleted_subvolumes(self.store.pool.path)
+        if self.cleaning.observe(deleted, monotonic()):
             subvolumes.sync(self.store.pool.path)  # otherwise the kernel would begin during the next copy
         elif not self.store.pool.is_native or self.space.limits.status().is_enabled:  # an image must grow in time
             subvolumes.commit(self.store.pool.path)
@@ -169,7 +177,10 @@ class BtrfsVolumes:
     def _fit(self) -> bool:
         """Return whether space is still short."""
         self.space.fit()
-        return self.store.pool.open() and (self.space.is_short() or self.space.is_overdrawn())
+        return self._is_measurable() and (self.space.is_short() or self.space.is_overdrawn())
+
+    def _is_measurable(self) -> bool:
+        return self.store.pool.open() and not self.store.pool.mover.is_active
 
     def _give_way(self) -> None:
         if not expendable.give_up_some(self.store) and self.space.is_short():
@@ -182,7 +193,7 @@ class BtrfsVolumes:
         self.cpu_waits.sample()
 
     def _expire_points(self) -> None:
-        if self.store.pool.open():
+        if self._is_measurable():
             local_points.expire(self.store, self.space.is_ample)
 
     async def _report_and_maintain(self) -> None:
@@ -190,26 +201,56 @@ class BtrfsVolumes:
         pool = self.store.pool
         if event := await self._locked(lambda: self._pause_events.due(pool.path) if pool.open() else None):
             self.record_event(*event)
-        await self._moving_chunks(self._maintain)
+        await self._locked(self._maintain)
 
-    def _maintain(self, may_move: bool) -> None:
+    def _maintain(self) -> None:
         if self.store.pool.open() and not self.space.limits.status().is_enabled:
             self.store.unmark_fitted()  # the volumes can outgrow their claims meanwhile
-        self.store.pool.maintain(may_move=may_move, is_slow=self.cleaning.is_slow(monotonic()))
+        self.store.pool.maintain(is_slow=self.cleaning.is_slow(monotonic()))
 
-    async def _shrink(self) -> None:
-        while await self._moving_chunks(lambda may_move: may_move and self.store.pool.open() and self.space.shrink()):
-            pass
+    async def _rearrange(self) -> None:
+        """Give the metadata room, and shrink the image."""
+        pool = self.store.pool
+        try:
+            await self._move(pool.move_for_metadata)
+            while await self._move(self.space.move_to_shrink):
+                pass
+        except Stopped:
+            log.info("stopped moving data in the image of the Btrfs volumes, because other work came first")
+            await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _moving_chunks(self, work: Callable[[bool], Result]) -> Result:
-        """
-        Tell the work whether it may move chunks, and make new sends wait until it ends.
+    async def _move(self, plan: Callable[[], Move | None]) -> bool:
+        """Make the move that `plan` returns, without the lock. It stops when copies have waited long for it."""
+        pool, sender, limits = self.store.pool, self.sender, [(self._is_streaming, MOVE_SECONDS)]
 
-        Linux 5.10 lets a send read the blocks that a shrink is moving, and 5.15 fails such a send.
-        """
-        async with self._lock, self.sender.gate:
-            may_move = not (self.store.transfers or self.sender.in_kernel)
-            return await run_uninterrupted(asyncio.to_thread(work, may_move))
+        async def stop_after(event: asyncio.Event, seconds: float) -> None:
+            await event.wait()
+            await asyncio.sleep(seconds)
+            await asyncio.to_thread(pool.mover.stop)
+
+        async with contextlib.AsyncExitStack() as stack:
+            async with self._lock:
+                if (move := await asyncio.to_thread(lambda: plan() if pool.open() else None)) is None:
+                    return False
+                if allows_sends(platform.release()):
+                    limits.append((sender.is_asked, MOVE_SECONDS))
+                else:
+                    is_urgent = (await asyncio.to_thread(self._usage.disk)).is_low
+                    limits.append((sender.is_asked, MOVE_SECONDS if is_urgent else GATE_SECONDS))
+                    await stack.enter_async_context(sender.gate)
+                    if self.store.transfers or sender.in_kernel:
+                        return False
+                moving = asyncio.get_running_loop().run_in_executor(None, pool.mover.prepare(move))
+            for event, seconds in limits:
+                event.clear()
+                stack.callback(asyncio.create_task(stop_after(event, seconds)).cancel)
+            if self.store.transfers:
+                self._is_streaming.set()
+            try:
+                return await asyncio.shield(moving)
+            except asyncio.CancelledError:
+                await asyncio.gather(moving, asyncio.to_thread(pool.mover.stop), return_exceptions=True)
+                raise
 
     async def _repeat(self, verb: str, work: Callable[[], Awaitable[None]]) -> None:
         while True:
