@@ -35,6 +35,7 @@ _GROUPS = {
     "cluster/controller_manager/problems/": _PROBLEMS,
     "cluster/data/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
+        "replicated-losses replicated-application "
         "upgrade-to-replicas power-cuts-of-replicas"
     ),
     "cluster/dns/": f"{_NODE} fuzzing fair-shares",
