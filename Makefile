@@ -40,7 +40,7 @@ RECORDED_TESTS := $(addprefix tests/integration/,apiserver/test_golden_replay.py
 WITH_ETCD := HANSE_ETCD_BIN="$(abspath $(VENV)/release/bin)"
 # The parts of the standard library that differ on macOS, and the code that never runs there.
 SYSTEM_MODULES := errno|fcntl|mmap|os|resource|select|selectors|signal|socket|termios|time
-LINUX_ONLY := $(addprefix cluster/,kubelet/ kube_proxy/ ingress/ apiserver/worker_processes/child.py process/file_trees.py) \
+LINUX_ONLY := cluster/host_reports/survey.py $(addprefix cluster/,kubelet/ kube_proxy/ ingress/ apiserver/worker_processes/child.py process/file_trees.py) \
 	cluster/data/leases/node_leases.py cluster/process/netlink.py \
 	$(addprefix provisioner/,facts/collect_facts.py preflight/examine_host.py actions/upgrade/routed_clients.py)
 NAME ?= dev

@@ -146,6 +146,7 @@ async def test_an_application_whose_node_dies_stays_in_its_site_and_keeps_its_le
         withdrawals.append(state.withdrawal)
 
     with mock.patch.object(LeaseState, "update", note), slow_promotions(15):
+        await asyncio.sleep(2)  # the replica has just got a copy, and must lack a write
         await app.east.change_node(former, power=False)
         assert "continues from its replicas" in (await app.held_by("NodeLost"))["message"]
         await promoted(app, former)

@@ -57,7 +57,9 @@ groups:
         annotations: {summary: "{{ $labels.kind }} {{ $labels.name }} has the problem {{ $labels.reason }}: run provision status"}
       - <<: *problem
         alert: KubePodNotReady
-        expr: hanse:problem:firing{reason=~"ApplicationDown|ApplicationDegraded|RolloutStuck|JobStuck",cause!~"CrashLoop|OutOfMemory|LivenessProbe|StartupProbe|InitContainer|StartError"}
+        expr: |
+          hanse:problem:firing{reason=~"ApplicationDown|ApplicationDegraded|RolloutStuck|JobStuck",
+            cause!~"CrashLoop|OutOfMemory|LivenessProbe|StartupProbe|InitContainer|StartError"}
       - {<<: *problem, alert: KubeDeploymentRolloutStuck, expr: 'hanse:problem:firing{reason="KubeDeploymentRolloutStuck"}'}
       - {<<: *problem, alert: KubeHpaMaxedOut, expr: 'hanse:problem:firing{reason="KubeHpaMaxedOut"}'}
       - {<<: *problem, alert: KubeJobFailed, expr: 'hanse:problem:firing{reason="KubeJobFailed"}'}
