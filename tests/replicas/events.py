@@ -117,9 +117,11 @@ class Events:
         self._plane.change(NODES, stored, "metadata", annotations=annotations)
         self._plane.report_shutdown(node)
         host.is_shutting_down = True
-        for pod in self._pods(node):
-            host.forget(pod)
-            self._plane.delete(PODS, pod, force=True)
+        for _ in range(2):  # it rejects a successor that the scheduler binds before the Node has its taint
+            for pod in self._pods(node):
+                host.forget(pod)
+                self._plane.delete(PODS, pod, force=True)
+            await asyncio.sleep(0.15)
         await hand_over_volumes(Client(self._network, node), node, host.disk.is_closed)
         return await self._fault("power", [node], seconds)
 

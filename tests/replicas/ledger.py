@@ -3,6 +3,7 @@
 import itertools
 import math
 from collections import Counter, defaultdict
+from collections.abc import Collection
 from typing import NamedTuple
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
@@ -124,16 +125,16 @@ class Ledger:
         """Return whether the volume's Pods could run on the node after their own one has died, by the world's rules."""
         world, own = self._simulation.world, self.records[volume]
         if world.shape == Shape.TWO_LARGE and world.cpus_of(node) < 18:
-            others = (each for name, each in self.records.items() if name != volume and name in self._promising())
+            others = (each for name, each in self.records.items() if name != volume and name in self._promising(_GOOD))
             return not any(
                 each.node == node or (each.node, each.replica) == (own.node, node) for each in others
             ) and not any(name != volume and place == node for name, place in self.writers.items())
         return node != own.node and node in world.homes and self.pinned in ("", node)
 
-    def _promising(self) -> set[str]:
-        """Return the volumes whose claims have the condition True."""
+    def _promising(self, reasons: Collection[str] = (Reason.REPLICATED,)) -> set[str]:
+        """Return the volumes whose claims have a condition with one of the reasons."""
         conditions = ((claim["spec"].get("volumeName"), survival_of(claim)) for claim in self._simulation.claims())
-        return {volume for volume, each in conditions if each and each.reason == Reason.REPLICATED}
+        return {volume for volume, each in conditions if each and each.reason in reasons}
 
     def _check_predictions(self) -> None:
         now, known = monotonic(), self._wrong_since if self._simulation.has_leader else {}

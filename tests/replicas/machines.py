@@ -99,7 +99,7 @@ class Host(Machine):
             self.change(PODS, pod, "status", containerStatuses=statuses)
         elif not is_being_deleted(pod):
             super()._report(uid, pod)
-        elif uid not in self._endings:
+        elif uid not in self._endings or self._endings[uid].done():  # a restored etcd brings a deleted Pod back
             if not is_terminal(pod):
                 self.change(PODS, pod, "status", phase="Succeeded")
             self._endings[uid] = self._tasks.create_task(self._confirm_deletion(pod))
