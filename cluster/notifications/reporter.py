@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import astuple
@@ -11,7 +10,7 @@ from msgspec.structs import astuple
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
-from cluster.clock import unix_time
+from cluster.clock import monotonic, unix_time
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import from_unix
 from cluster.notifications import tracking
@@ -79,14 +78,13 @@ class Reporter:
     async def _check(self) -> None:
         while True:
             self._changed.clear()
-            now, began = unix_time(), time.thread_time()
+            now, began = unix_time(), monotonic()
             findings = await self._find()
             self._tracked = tracking.advance(self._tracked, findings, now)
             self._findings, self._time = Findings(tracking.shown_in(self._tracked, now), findings.unchecked), now
             self._export(await self._unacknowledged())
             self._checked.set()
-            # Whole seconds, so that a run in virtual time does not depend on the processor's speed.
-            pause = min(max(SHORTEST_PAUSE, int((time.thread_time() - began) * _PAUSE_FACTOR)), PASS_SECONDS)
+            pause = min(max(SHORTEST_PAUSE, (monotonic() - began) * _PAUSE_FACTOR), PASS_SECONDS)
             await asyncio.sleep(pause)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PASS_SECONDS - pause):

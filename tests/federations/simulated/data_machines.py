@@ -113,10 +113,13 @@ class Machine(StoreUser):
     def _read_pods(self) -> None:
         pods = (pod for pod in self._member.objects(PODS) if pod["spec"].get("nodeName") == self.name)
         self._pods, self._reported = {pod["metadata"]["uid"]: pod for pod in pods}, {}
-        for uid, pod in self._pods.items():
+        for uid, pod in list(self._pods.items()):
             if uid not in self._folders:
                 names = mounted_claims(pod).values()
                 claims = {name: self._member.get(CLAIMS, name, key_of(pod).namespace) for name in names}
+                if not all(claim["spec"].get("volumeName") for claim in claims.values()):
+                    del self._pods[uid]  # a Pod with a nodeName can arrive before its claim is bound
+                    continue
                 own = {name: self._storage.directory(claims[name]["spec"]["volumeName"], self.name) for name in names}
                 self._folders[uid] = {name: self._storage.volume(directory) for name, directory in own.items()}
 
