@@ -239,6 +239,11 @@ class Watcher:
         self._batcher = WatchBatcher()
         self._budgets = WatchBudgets(share)
 
+    @property
+    def watching(self) -> int:
+        """The number of open watches."""
+        return len(self._streams)
+
     async def end_all(self) -> None:
         """
         End all watches cleanly, including those that are starting. Clients reconnect to another server.
