@@ -51,7 +51,8 @@ class ScriptedRuntime(FakeRuntime):
         return RuntimeVersion(HOLLOW_RUNTIME, "1.0.0", "v1")  # the control plane never connects to such a node
 
     async def pull_image(self, reference, credentials):
-        await asyncio.sleep(_SLOW_PULL_SECONDS if ":large" in reference else 2)
+        is_slow = ":large" in reference and reference not in self.remote  # a later pull finds the layers
+        await asyncio.sleep(_SLOW_PULL_SECONDS if is_slow else 2)
         if ":missing" not in reference:
             self.remote[reference] = Image(reference, (reference,), (), 1)
         return await super().pull_image(reference, credentials)
