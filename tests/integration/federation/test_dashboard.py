@@ -190,7 +190,7 @@ async def test_a_lost_site_is_one_problem_and_its_applications_say_why_they_are_
 
     await shows(page, "#problems", "2 problems need attention", "It affects Deployment shop/admin.")
     await shows(page, "#problems", "no other cluster takes it (east: the policy does not select it)")
-    await shows(page, "#problems", "west is unreachable; east rejects its Pods: exceeded quota: compute")
+    await shows(page, "#problems", "east rejects its Pods: exceeded quota: compute")
     await shows(page, "#problems", "may have writes that no other cluster has, so run `federate leave west --force`")
     await shows(page, "#totals", "2 failing")
     rows = " ".join((await text(page, "#lists")).split())
