@@ -3,15 +3,17 @@
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 
 from cluster.api.pod_security import level_of
-from cluster.api.resources import NAMESPACES, PODS, SERVICE_ACCOUNTS, Resource, named
+from cluster.api.resources import LEASES, NAMESPACES, NODES, PODS, SERVICE_ACCOUNTS, Resource, named
 from cluster.client.caching.trimming import RUNTIME_FIELDS, trim_pod
 from cluster.client.controller import Controller
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
+from cluster.controller_manager.heartbeats import Heartbeats
 from cluster.machinery.objects import Object, key_of, name_of
 
 CATCH_UP = 1.0
@@ -105,6 +107,10 @@ class SharedInformers:
                 share=True,
             )
         return informer
+
+    @cached_property
+    def heartbeats(self) -> Heartbeats:
+        return Heartbeats(self.of(LEASES), self.of(NODES))
 
     def existing(self, resource: Resource) -> Informer | None:
         """Return the informer for this exact resource version, if one was requested."""

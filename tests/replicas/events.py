@@ -88,13 +88,10 @@ class Events:
 
     @event(8)
     async def cut_power(self, node: str, seconds: float) -> None:
-        # A new leader cannot tell the age of a mark, so it waits for a whole lease after its election.
-        has_mark = replicas.RENEWAL in annotations_of(self._member.get(NODES, node) or {"metadata": {}})
-        is_slow = has_mark and node == self._simulation.leader
         has_api = self._simulation.masters != [node] and self._ledger.front_ends() == {node}
-        if seconds > FRONT_END_SECONDS and self.is_calm and has_api and not is_slow:
+        if seconds > FRONT_END_SECONDS and self.is_calm and has_api:
             self._ledger.front_end_promise = node, monotonic() + FRONT_END_SECONDS
-        if seconds > PROMOTION_SECONDS and not is_slow:
+        if seconds > PROMOTION_SECONDS:
             volumes = self._promised(node, [Reason.REPLICATED])
             self._ledger.promise(volumes, node, monotonic() + PROMOTION_SECONDS)
         self._ledger.excuse(node, seconds + 15)
@@ -117,6 +114,7 @@ class Events:
         self._plane.change(NODES, stored, "metadata", annotations=annotations)
         self._plane.report_shutdown(node)
         host.is_shutting_down = True
+        self._ledger.emptied_nodes.add(node)
         for _ in range(2):  # it rejects a successor that the scheduler binds before the Node has its taint
             for pod in self._pods(node):
                 host.forget(pod)
@@ -258,6 +256,7 @@ class Events:
         self._ledger.promise(volumes, node, monotonic() + SWITCH_SECONDS)
         if await self._node(node):
             self._plane.cordon(node)
+            self._ledger.emptied_nodes.add(node)
             for pod in self._pods(node):
                 self._plane.delete(PODS, pod)
         await asyncio.sleep(seconds)
@@ -300,6 +299,7 @@ class Events:
         if node in self._simulation.masters and len(self._simulation.masters) == 1:
             return
         self._ledger.excuse(node, seconds + 15)
+        self._ledger.emptied_nodes.add(node)
         self._simulation.faults["power", node] += 1
         self._simulation.follow_faults()
         for effects in (["NoExecute"], []):
@@ -334,9 +334,9 @@ class Events:
 
     @event(1)
     async def delete_claims(self, node: str, _seconds: float) -> None:
-        """A StatefulSet creates new ones."""
+        """A StatefulSet creates new ones. They are never bound for a Pod with a nodeName, which skips the scheduler."""
         await self._node(node)
-        if next(application(self._simulation.world.shape))[0] is CLAIMS:
+        if next(application(self._simulation.world.shape))[0] is CLAIMS or self._ledger.pinned:
             return
         for claim in self._simulation.claims():
             self._plane.delete(CLAIMS, claim)

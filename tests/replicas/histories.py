@@ -1,6 +1,7 @@
 """Draws, runs and shrinks the histories of a cluster with replicated volumes."""
 
 import asyncio
+import itertools
 import math
 import random
 import tempfile
@@ -24,6 +25,15 @@ _CALM_SECONDS, _RECOVERY_SECONDS = 30, 750
 _GAPS = (0.3, 1.5, 1.5, 3, 8, 25, 27, 45)
 _DURATIONS = (2, 5, 15, 28, 40, 45, 70, 110)
 _ROLES = ("source",) * 5 + ("replica",) * 3 + ("leader", "other", "front end")
+_TRIALS = (
+    ("cut_power", "source"),
+    ("cut_power", "front end"),
+    ("fail_disk", "source"),
+    ("cut_outgoing", "source"),
+    ("stop_kubelet", "front end"),
+    ("drain", "source"),
+)
+"""Half of the histories end with one of these by itself, because a promise counts only while nothing else happens."""
 
 
 class Step(NamedTuple):
@@ -45,7 +55,12 @@ def draw(seed: int) -> tuple[World, list[Step]]:
         for name in names
     ]
     zones, has_front_end = chance.choice((0, 0, 2, 3)), chance.random() < 0.4
-    return World(nodes, masters, shape.value, zones, seed, chance.choice(_rules_for(shape)).value, has_front_end), steps
+    rule = chance.choice(_rules_for(shape)).value
+    if chance.random() < 0.5:
+        begins = list(itertools.accumulate(step.after for step in steps))
+        left = max(begin + step.seconds for begin, step in zip(begins, steps, strict=True)) - begins[-1]
+        steps.append(Step(round(left + _CALM_SECONDS + 2, 2), *chance.choice(_TRIALS), 45))
+    return World(nodes, masters, shape.value, zones, seed, rule, has_front_end), steps
 
 
 def _rules_for(shape: Shape) -> list[Rule]:

@@ -19,7 +19,7 @@ from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import RENEWAL, Record, Term
 from cluster.data.leases.fences import fence_for
 from cluster.data.leases.lease import Lease
-from cluster.data.leases.promises import Promises
+from cluster.data.leases.promises import Promises, after_mark
 from cluster.data.leases.timers import SHORT_MARK
 from cluster.data.replicas import decision, takeover
 from cluster.data.replicas.decision import Action
@@ -37,6 +37,7 @@ LONG_AGO = LEASE_WAIT
 _NOW = dt.datetime(2027, 1, 2, tzinfo=dt.UTC)
 _CLAIM = {"metadata": {"namespace": "shop", "name": "data"}}
 _POD = {"metadata": {"uid": "1", "ownerReferences": [{"controller": True}]}, "spec": {"nodeName": SOURCE}}
+_MARK = "mark"
 _PREPARE = ("list", "revise", "open", "demote")
 _STEPS = {
     Action.COPY: _PREPARE,
@@ -63,6 +64,7 @@ class Job(NamedTuple):
     record: Record
     waited: int = 0
     silence: float | None = None
+    knows_mark: bool = False
     has_token: bool = False
     has_last_copy: bool = True
 
@@ -93,6 +95,8 @@ class State(NamedTuple):
     witnessed: tuple[Term, ...] = ()
     started: int = LONG_AGO
     promised: int | None = None
+    knows_mark: bool = False
+    """A request has named the mark that the Node has."""
     replica_role: Role = Role.REPLICA
     has_last_copy: bool = False
     """Its files are those of the last copy."""
@@ -122,7 +126,7 @@ def _promises(state: State) -> Promises:
     promises.follow(WITNESS, [replace(term, is_revoked=False) for term in state.witnessed])
     if state.promised is not None:
         times.append(-state.promised)
-        promises.give(SOURCE, list(promises.terms))
+        promises.give(SOURCE, [after_mark(name, _MARK * state.knows_mark) for name in promises.terms])
     times.append(0)
     promises.terms = {term.name: term for term in state.witnessed}
     return promises
@@ -253,7 +257,8 @@ class Search:
             yield "the source writes a mark", self.write_mark(state)
             yield "the source reads without a mark", state._replace(in_api=Renewal(LONG_AGO, True, stored))
             if state.term and not state.term.is_revoked and _promises(state).give(SOURCE, [state.term.name]):
-                yield "the witness promises", state._replace(promised=0, with_witness=Renewal(0, True, state.term))
+                promised = state._replace(promised=0, knows_mark=state.mark is not None)
+                yield "the witness promises", promised._replace(with_witness=Renewal(0, True, state.term))
         if (renewal := state.with_witness) is not None:
             yield "the promise arrives", self.confirm(state._replace(with_witness=None), renewal)
         if (renewal := state.in_api) is not None and not renewal.is_answered:
@@ -266,7 +271,7 @@ class Search:
             yield "the source follows the read", followed if is_known else self.confirm(followed, renewal)
 
     def write_mark(self, state: State) -> State:
-        return state._replace(mark=0, in_api=Renewal(0))
+        return _outdating(state, knows_mark=False)._replace(mark=0, knows_mark=False, in_api=Renewal(0))
 
     def confirm(self, state: State, renewal: Renewal) -> State:
         if renewal.term is None or renewal.term.is_revoked or renewal.term != state.term:
@@ -281,23 +286,24 @@ class Search:
         yield "the witness's machine restarts", self.restart(state)._replace(witnessed=())
 
     def restart(self, state: State) -> State:
-        return state._replace(started=0, promised=None)
+        return state._replace(started=0, promised=None, knows_mark=False)
 
     def _witness_reads(self, state: State) -> State:
         promises = _promises(state)
         promises.follow(WITNESS, state.record.terms)
         terms = tuple(replace(term, is_enforced=False, complete_until="") for term in promises.terms.values())
-        return state._replace(witnessed=terms, promised=state.promised if promises._promised else None)
+        promised = state.promised if promises._promised else None
+        return state._replace(witnessed=terms, promised=promised, knows_mark=bool(promises._marks))
 
     def final_silences(self, state: State) -> tuple[State, dict[str, float]]:
-        promises = _promises(state := self._witness_reads(state))
-        return state, {name: each for name, each in promises.silences().items() if promises.terms[name].is_revoked}
+        state = self._witness_reads(state)
+        return state, _promises(state).revoked_silences()
 
     # The controller.
 
     def _decisions(self, state: State) -> Steps:
         if self.may_remove_mark(state):
-            yield "the controller removes the mark", state._replace(mark=None)
+            yield "the controller removes the mark", state._replace(mark=None, knows_mark=False)
         for belief in self._bounds.beliefs:
             record, action = _decide(state.record, belief, state.term.name if state.term else "", state.terms)
             is_new = record.term is not None and state.record.term is None
@@ -326,13 +332,16 @@ class Search:
 
     def ask_witness(self, state: State, job: Job) -> tuple[State, Job]:
         state, silences = self.final_silences(state)
-        return state, job._replace(silence=silences.get(job.record.term.name))
+        name = job.record.term.name
+        return state, job._replace(silence=silences.get(name), knows_mark=after_mark(name, _MARK) in silences)
 
     def read_node(self, state: State, job: Job) -> tuple[State, Job]:
-        name, node = job.record.term.name, {"metadata": {"annotations": {} if state.mark is None else {RENEWAL: "x"}}}
-        if takeover.seconds_to_wait([name], {} if job.silence is None else {name: job.silence}, node, job.waited):
-            return state, job._replace(steps=_STEPS[Action.PROMOTE], silence=None)
-        return state, job._replace(silence=None, waited=0)
+        name, node = job.record.term.name, {"metadata": {"annotations": {} if state.mark is None else {RENEWAL: _MARK}}}
+        names = () if job.silence is None else (name, after_mark(name, _MARK)) if job.knows_mark else (name,)
+        silences, job = dict.fromkeys(names, job.silence), job._replace(silence=None, knows_mark=False)
+        if takeover.seconds_to_wait([name], silences, node, job.waited):
+            return state, job._replace(steps=_STEPS[Action.PROMOTE])
+        return state, job._replace(waited=0)
 
     def record_promotion(self, state: State, job: Job) -> tuple[State, None]:
         is_same = state.record == job.record

@@ -52,6 +52,11 @@ SLOW = {
         [(1, "run_old_kubelet", "replica", 30)],
         {"full transfers": 1},
     ),
+    "a node dies with the leader just after its term has begun": (
+        World(3, 3),
+        [(3, "cut_power", "source", 45)],
+        {"promises": 1, "promotions": 1},
+    ),
     "a node is given up before its first copy": (
         World(4, 3),
         [(1, "isolate", "source", 70), (26, "give_up")],

@@ -11,10 +11,11 @@ from cluster.api.storage import replicas
 from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import Reason, Record, survival_of
 from cluster.clock import monotonic, unix_time
+from cluster.controller_manager.workloads.stand_ins import STANDS_IN_FOR
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import CLAIMS
-from cluster.machinery.objects import Key, annotations_of, name_of
+from cluster.machinery.objects import Key, annotations_of, is_being_deleted, name_of
 from cluster.machinery.timestamps import parse_time
 from tests.fakes.member.store import Change
 from tests.federations.simulated.data_machines import Process
@@ -32,6 +33,7 @@ DESTROYED = "a write is neither in the claim nor in a retained one"
 FALSE_PROMISE = "the condition was True, and the application has not come back in time"
 WRONG_PLACE = "the condition is True, although the Pods could not run on the replica's node"
 FRONT_END_STAYS = "the front end has not left its dead node in time"
+FRONT_END_DELETED = "the front end is deleted earlier than Kubernetes would do that"
 NOT_RECOVERED = "the application has not recovered after all faults"
 FULL_TRANSFER = "a node that has an earlier copy gets all files again"
 
@@ -65,6 +67,8 @@ class Ledger:
         self.promises: dict[str, tuple[str, float]] = {}
         """The node that each volume must have left, and by when."""
         self.front_end_promise: tuple[str, float] | None = None
+        self.emptied_nodes: set[str] = set()
+        """Those whose Pods a person has had deleted."""
         self.pinned = ""
         """The node that the application's template names."""
         self._wrong_since: dict[str, float] = {}
@@ -148,7 +152,17 @@ class Ledger:
         if self.front_end_promise and now > self.front_end_promise[1]:
             raise Violation(FRONT_END_STAYS, self.front_end_promise[0])
 
+    def _check_deletion(self, change: Change) -> None:
+        """No fault of a history lasts for the six minutes after which Kubernetes evicts a Pod."""
+        pod = change.stored.decode(PODS)
+        is_original = workload_of(pod) == FRONT_END and STANDS_IN_FOR not in annotations_of(pod)
+        is_deleted = (change.type == "DELETED" or is_being_deleted(pod)) and not self._simulation.network.restores
+        if is_original and is_deleted and pod["spec"].get("nodeName") not in self.emptied_nodes | self.deleted_nodes:
+            self._violation = Violation(FRONT_END_DELETED, name_of(pod))
+
     def _changed(self, change: Change) -> None:
+        if change.place[1] == PODS.plural and change.stored.key.name.startswith(FRONT_END):
+            self._check_deletion(change)
         if change.place[1] == CLAIMS.plural:
             claim = change.stored.decode(CLAIMS)
             self._requests[name_of(claim)] = node = annotations_of(claim).get(replicas.GIVE_UP_NODE, "")
@@ -291,6 +305,9 @@ class Ledger:
                     return f"node {name} has {directory and (directory.role, list(directory.copies))}"
         if gone := self.records.keys() - {stored.key.name for stored in simulation.store.objects(VOLUMES)}:
             return f"the deleted volumes {gone} have records"
+        front_ends = [name_of(pod) for pod in simulation.member.objects(PODS) if workload_of(pod) == FRONT_END]
+        if len(front_ends) != simulation.world.has_front_end:
+            return f"the front end has the Pods {front_ends}"
         return "" if claims else "there is no claim"
 
     def check_writes(self) -> None:

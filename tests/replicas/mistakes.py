@@ -9,6 +9,8 @@ from msgspec.structs import replace
 
 from cluster.controller_manager.replicas import stateless_pods, users
 from cluster.controller_manager.replicas.fit import Fit
+from cluster.controller_manager.workloads import replica_set
+from cluster.controller_manager.workloads.stand_ins import Replica
 from cluster.data.applications.scheduling.one_node import NodeTrial
 from cluster.data.replicas import decision, promotion, takeover
 from tests.replicas import interleavings
@@ -56,6 +58,9 @@ def _opens_with_any_token(search, state, job, open_volume=Search.open):
 MISTAKES = {
     "no mark before the read": Mistake(Search, "write_mark", lambda _, state: state._replace(in_api=Renewal(0))),
     "the mark is ignored": Mistake(takeover, "seconds_to_wait", _ignores_mark),
+    "a named mark stands for later ones": Mistake(
+        Search, "write_mark", lambda _, state: state._replace(mark=0, in_api=Renewal(0))
+    ),
     "the mark is removed early": Mistake(Search, "may_remove_mark", lambda *_: True),
     "no final read by the witness": Mistake(Search, "final_silences", lambda _, now: (now, _promises(now).silences())),
     "a restart forgets the promises": Mistake(Search, "restart", lambda _, state: state._replace(promised=None)),
@@ -82,6 +87,11 @@ def _only_silence(group, facts, why_lost=promotion.why_lost):
     return "" if facts.node(group.node).has_answered else why_lost(group, facts)
 
 
+def _ignores_stand_ins(pods, replicas_of=replica_set.replicas_of):
+    replicas = replicas_of(pods)
+    return [Replica(pod, []) for pod in pods] if any(each.stand_ins for each in replicas) else replicas
+
+
 IN_HISTORIES = {
     "nodeName is ignored": [(NodeTrial, "_as_pending", _without_node_names)],
     "an idle claim fits everywhere": [
@@ -89,6 +99,7 @@ IN_HISTORIES = {
         (Fit, "suits_all", lambda *_: True),
     ],
     "only a silent node is lost": [(promotion, "why_lost", _only_silence)],
+    "a stand-in displaces its Pod": [(replica_set, "replicas_of", _ignores_stand_ins)],
     "front ends stay": [(stateless_pods, "may_leave", lambda *_: False)],
 }
 """The patches of each mistake that the generated histories have to find."""

@@ -14,6 +14,7 @@ import msgspec
 from cluster.api.resources import NODES, Resource
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient, WatchEvent
+from cluster.controller_manager import heartbeats
 from cluster.data.copies.instant import streams
 from cluster.data.copies.instant.batches import Batch, Reply
 from cluster.data.copies.instant.copies import Unreachable
@@ -22,6 +23,7 @@ from cluster.data.leases import promises
 from cluster.kubelet.volumes.volume import VolumeError
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import ApiError, Gone, NotFound, ServiceUnavailable
+from cluster.net.node_prober import PROBE_TIMEOUT, Answer
 from cluster.waiting import Wait
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.store import Change, place_of
@@ -88,12 +90,20 @@ class Network:
 
     @contextlib.contextmanager
     def installed(self) -> Iterator[None]:
-        """Replace the streams of copies, and the kubelets' connections to each other."""
+        """Replace the streams of copies, the probes of hosts, and the kubelets' connections to each other."""
         with (
+            mock.patch.object(heartbeats, "probe", self._probe),
             mock.patch.multiple(streams, download=self._download, upload=self._upload),
             mock.patch.object(promises, "ApiClient", lambda config, **_: _Witness(self, config)),
         ):
             yield
+
+    async def _probe(self, address: str) -> Answer:
+        host = next(host for name, host in self.hosts.items() if address_of(name) == address)
+        if host.has_power and not (self.cuts[API, host.name] or self.delays[API, host.name]):
+            return Answer.ACCEPTED if host.has_kubelet else Answer.REFUSED
+        await asyncio.sleep(PROBE_TIMEOUT)
+        return Answer.NONE
 
     async def _stream(self, path: str, serve: Callable[[Host, list[str]], Awaitable]):
         try:

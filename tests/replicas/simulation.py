@@ -18,6 +18,7 @@ from cluster.controller_manager.manager import run_controllers
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import CLAIMS
+from cluster.host_reports.records import HOST_REPORT
 from cluster.machinery.objects import (
     Key,
     Object,
@@ -102,6 +103,8 @@ class ControlPlane(Nodes):
         status = {"nodeInfo": {"bootID": host.boot_id}, "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}}}
         status["addresses"] = [{"type": "InternalIP", "address": address_of(host.name)}]
         self.change(NODES, self._member.get(NODES, host.name), "status", **status)
+        node = self._member.get(NODES, host.name)
+        self.change(NODES, node, "metadata", annotations=annotations_of(node) | {HOST_REPORT: "{}"})
         self._set_ready(host.name, "True", "KubeletReady", "kubelet is posting ready status")
 
 

@@ -121,11 +121,6 @@ class Database:
         wait_for(is_replicated, "the claim would survive its node", 900)
         return self.record
 
-    def wait_for_old_term(self) -> None:
-        """A term begins with a renewal through the API, for which a new leader would have to wait a whole lease."""
-        node = self.record.node
-        wait_for(lambda: replicas.RENEWAL not in annotations_of(self.cluster.get("node", node)), "the mark is gone")
-
     def move_to(self, node: str) -> None:
         others = sorted(self.cluster.site.addresses.keys() - {node})
         self.kubectl("cordon", *others)

@@ -45,7 +45,7 @@ def test_a_history_notices_a_missing_safeguard(rule, patch, event):
 
 @pytest.mark.parametrize("name", IN_HISTORIES)
 def test_the_generated_histories_find_a_mistake(name):
-    seed, _ = first_failure(name, range(400))
+    seed, _ = first_failure(name, range(200))
     run_history(*draw(seed))
 
 

@@ -63,7 +63,6 @@ def test_a_dead_nodes_database_restarts_and_its_last_writes_are_kept(db, cluster
     if has_leader:
         db.move_to(cluster.leader())
     before = db.wait_replicated()
-    db.wait_for_old_term()
     with db.writing() as commits:
         cluster.power("kill", before.node)
         wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")

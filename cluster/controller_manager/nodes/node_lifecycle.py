@@ -1,7 +1,7 @@
 """
 The node lifecycle controller: marks unresponsive Nodes Unknown and taints them, so that their Pods are evicted.
 
-A heartbeat is a change of the Node's Lease or status, timed by the controller's clock. Conditions become NoSchedule
+A heartbeat is a change of the Node's Lease or status, timed by the leader's own clock. Conditions become NoSchedule
 taints immediately. NoExecute taints for not-ready and unreachable Nodes are rate limited while a zone is partly down,
 and suspended while all Nodes are down, because the control plane itself may be partitioned. `taints_for` is pure.
 Source: kube-controller-manager, pkg/controller/nodelifecycle.
@@ -19,6 +19,7 @@ from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.versions import Gate, enabled
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
+from cluster.controller_manager.heartbeats import renew_time
 from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, annotations_of, copy_object, is_ready, key_of
@@ -131,11 +132,10 @@ def unknown_conditions(node: Object, now: datetime.datetime) -> list[Object]:
 
 @dataclass(slots=True)
 class NodeHealth:
-    """A Node's last heartbeat: the local time it was observed, and its timestamps."""
-
     at: float
-    renewed: str = ""
+    """When its grace period began, in `Heartbeats.watched_seconds`."""
     heartbeat: str = ""
+    """The time in its status."""
     ever: bool = False
     confirmed: str = ""
     """The renewal time that was last read from the API server instead of the cache."""
@@ -147,13 +147,12 @@ class NodeLifecycleController:
         self._settings = context.settings
         self._events = context.events("node-controller")
         self._nodes = context.informers.of(resources.NODES)
-        self._leases = context.informers.of(resources.LEASES)
+        self._heartbeats = context.informers.heartbeats
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index("by-node", lambda pod: [pod["spec"].get("nodeName") or ""])
         self._health: dict[str, NodeHealth] = {}
         self._may_execute_at: dict[str, float] = {}
         self._all_down = False
-        self._checked_at: float | None = None
         self._unmarked: set[str] = set()
         """Unresponsive Nodes whose Pods may still be marked ready."""
         self._changed = asyncio.Event()
@@ -172,7 +171,7 @@ class NodeLifecycleController:
 
     async def _run(self) -> None:
         while True:
-            await self.monitor_nodes(monotonic())
+            await self._monitor_nodes()
             try:
                 async with asyncio.timeout(self._settings.node_monitor_period):
                     await self._changed.wait()
@@ -181,8 +180,7 @@ class NodeLifecycleController:
                 pass
             self._changed.clear()
 
-    async def monitor_nodes(self, now: float) -> None:
-        self._discount_outage(now)
+    async def _monitor_nodes(self) -> None:
         nodes = self._nodes.list()
         names = {node["metadata"]["name"] for node in nodes}
         for name in self._health.keys() - names:
@@ -190,18 +188,18 @@ class NodeLifecycleController:
             self._unmarked.discard(name)
             self._record_event(name, "Normal", "RemovingNode", f"Removing Node {name} from Controller")
         for node in nodes:
-            await self._guarded(self._check_health(node, now), node)
+            await self._guarded(self._check_health(node), node)
         checked = self._nodes.list()
         rates = self._zone_rates(checked)
         if self._all_down and rates is not None:
             log.info("some nodes are ready again: resuming evictions")
             for health in self._health.values():
-                health.at = now  # the control plane was partitioned: restart the grace period
+                health.at = self._heartbeats.watched_seconds()  # the control plane was partitioned
         elif rates is None and not self._all_down:
             log.warning("no node is ready: suspending evictions, because the control plane may be partitioned")
         self._all_down = rates is None
         for node in checked:
-            await self._guarded(self._taint(node, rates, now), node)
+            await self._guarded(self._taint(node, rates, monotonic()), node)
 
     async def _guarded(self, work: Awaitable[None], node: Object) -> None:
         """Await `work`, logging API errors so that one Node cannot block the others."""
@@ -214,15 +212,8 @@ class NodeLifecycleController:
 
     # --- heartbeats ---
 
-    def _discount_outage(self, now: float) -> None:
-        """Pause every grace period while Leases are not being watched, because no heartbeat could be seen."""
-        if self._checked_at is not None and not self._leases.is_watching:
-            for health in self._health.values():
-                health.at += now - self._checked_at
-        self._checked_at = now
-
-    async def _check_health(self, node: Object, now: float) -> None:
-        name = node["metadata"]["name"]
+    async def _check_health(self, node: Object) -> None:
+        name, now = node["metadata"]["name"], self._heartbeats.watched_seconds()
         health = self._observe_heartbeat(node, now)
         if readiness(node) == "True":
             self._unmarked.discard(name)
@@ -248,29 +239,29 @@ class NodeLifecycleController:
 
     async def _has_unseen_renewal(self, name: str, health: NodeHealth) -> bool:
         """Read the Lease from the API server, because the cache may be stale. Raises ApiError."""
+        cached = renew_time(self._heartbeats.lease_of(name) or {})
         try:
             lease = await self._client.get(resources.LEASES, name, namespace=NODE_LEASE_NAMESPACE)
         except NotFound:
             return False
-        known = ("", health.renewed, health.confirmed)
-        health.confirmed = str((lease.get("spec") or {}).get("renewTime") or "")
+        known = ("", cached, health.confirmed)
+        health.confirmed = renew_time(lease)
         return health.confirmed not in known
 
     def _observe_heartbeat(self, node: Object, now: float) -> NodeHealth:
         name = node["metadata"]["name"]
-        lease = self._leases.get(Key(NODE_LEASE_NAMESPACE, name)) or {}
-        renewed = str((lease.get("spec") or {}).get("renewTime") or "")
         ready = condition(node, "Ready") or {}
         heartbeat = str(ready.get("lastHeartbeatTime") or "") if ready.get("status") != "Unknown" else ""
         health = self._health.get(name)
         if health is None:
-            health = self._health[name] = NodeHealth(now, renewed, heartbeat, bool(heartbeat or renewed))
+            health = self._health[name] = NodeHealth(now, heartbeat, ever=bool(heartbeat))
             self._record_event(name, "Normal", "RegisteredNode", f"Registered Node {name} in Controller")
             if ready.get("status") == "Unknown":
                 self._unmarked.add(name)  # the previous leader may not have marked its Pods
-        elif (renewed and renewed != health.renewed) or (heartbeat and heartbeat != health.heartbeat):
-            health.at, health.ever = now, True
-            health.renewed, health.heartbeat = renewed or health.renewed, heartbeat or health.heartbeat
+        elif heartbeat and heartbeat != health.heartbeat:
+            health.at, health.heartbeat, health.ever = now, heartbeat, True
+        if (lease := self._heartbeats.lease_of(name)) and renew_time(lease):
+            health.at, health.ever = max(health.at, now - self._heartbeats.of(lease).unheard), True
         return health
 
     def _record_event(self, name: str, kind: str, reason: str, message: str) -> None:

@@ -6,16 +6,17 @@ from collections import defaultdict
 import orjson
 
 from cluster.api import resources
-from cluster.api.resources import Resource
+from cluster.api.resources import LEASES, Resource
+from cluster.client import progress
 from cluster.client.informer import Informer
 from cluster.client.served_kinds import ServedKinds
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.problems.evaluate import CHECKS, evaluate, kinds_of
-from cluster.controller_manager.problems.hosts.lookout import Lookout
+from cluster.controller_manager.problems.hosts.signs import Signs
 from cluster.controller_manager.problems.observed import Kind, Listed, Objects, Observed, Selection
 from cluster.controller_manager.problems.receivers import NAMESPACE, RECEIVERS
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.notifications.reporter import Reporter
 from cluster.problems import Findings
@@ -51,7 +52,8 @@ class ProblemController:
         for informer in self._informers.values():
             if informer.resource.plural not in _RESTLESS:
                 informer.add_handler(self._wake, self._wake, self._wake)
-        self._lookout = Lookout(context)
+        self._heartbeats, self._leases = context.informers.heartbeats, context.informers.of(LEASES)
+        self._failing_addons = context.failing_addons
         self._alerts: list[Object] | str = []
         self._watched_at = dict.fromkeys(self._informers.values(), monotonic())
 
@@ -63,8 +65,8 @@ class ProblemController:
         async with asyncio.TaskGroup() as tasks:
             for _kinds, served in self._custom:
                 tasks.create_task(served.run(), name="custom resources of problems")
-            self._alerts, _ = await asyncio.gather(self._firing_alerts(), self._lookout.probe())
-            tasks.create_task(self._lookout.run(), name="probes of nodes")
+            self._alerts, _ = await asyncio.gather(self._firing_alerts(), self._heartbeats.probe())
+            tasks.create_task(self._heartbeats.run(), name="probes of nodes")
             tasks.create_task(self._follow_alerts(), name="alerts")
             await Wait(_SYNC_SECONDS).last_obstacle(self._is_syncing)
             self._watched_at = dict.fromkeys(self._watched_at, monotonic())
@@ -85,8 +87,13 @@ class ProblemController:
             elif monotonic() - self._watched_at[informer] > _SYNC_SECONDS:
                 unknown.add(kind)
         shown = {problem.key for problem in self._reporter.shown}
-        observed = Observed(self._name, utc_now(), objects, self._alerts, shown, self._lookout.signs())
+        observed = Observed(self._name, utc_now(), objects, self._alerts, shown, self._signs())
         return evaluate(observed, unknown=unknown)
+
+    def _signs(self) -> Signs:
+        heartbeats = {key_of(lease): self._heartbeats.of(lease) for lease in self._leases.list()}
+        stuck = [name for name, is_healthy in progress.checks().items() if not is_healthy()]
+        return Signs(heartbeats, self._heartbeats.answers, stuck, sorted(self._failing_addons))
 
     async def _follow_alerts(self) -> None:
         while True:

@@ -69,6 +69,7 @@ class ReplicaController:
         self._lookout, self._jobs = Lookout(context, self._wake), Jobs(self._wake)
         self._users, self._stateless = Users(context, self._lookout), StatelessPods(context, self._lookout, self._wake)
         self._fit, self._images = Fit(context, self._users), Images(context, self._users)
+        self._heartbeats = context.informers.heartbeats
         self._stored: Object = {}
         """The newest known version of the ConfigMap."""
         self._records: dict[str, Record] = {}
@@ -82,6 +83,7 @@ class ReplicaController:
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as self._tasks:
+            self._tasks.create_task(self._heartbeats.run(), name="probes of nodes")
             await self._controller.run()
 
     def _wake(self) -> None:

@@ -117,7 +117,7 @@ class Lookout:
         boot_id = (status.get("nodeInfo") or {}).get("bootID", "")
         if self._boots.setdefault(name, (boot_id, -math.inf))[0] != boot_id:
             self._boots[name] = boot_id, now
-        mark_age = now - max(self._note_mark(node)[1], self._boots[name][1])
+        (mark, marked), booted = self._note_mark(node), self._boots[name][1]
         failures = (problem.message for problem in problems_of(node) if problem.reason == Reason.DISK_FAILING)
         return NodeFacts(
             name=name,
@@ -138,8 +138,10 @@ class Lookout:
             answered=now - contact.answering_since if contact and has_answered else 0.0,
             disk_failure=next(failures, ""),
             failed=now - self._failed.get(name, now),
-            mark_age=mark_age,
-            renewal_age=_renewal_age(node, mark_age),
+            mark=mark,
+            mark_age=now - marked,
+            boot_age=now - booted,
+            renewal_age=_renewal_age(node, now - max(marked, booted)),
             silences=contact.silences if contact and unanswered < SILENT_SECONDS else {},
             enforced=enforced_by(node) if is_guarded(node) else {},
         )

@@ -1,8 +1,9 @@
 """
-Replaces the Pods without data on a dead node, in a cluster with replicated claims.
+Has the Pods without data on a dead node started elsewhere, in a cluster with replicated claims.
 
 Kubernetes does that after six minutes, and until then an application is down although its data is back. It concerns
-all namespaces, because an application also needs its operator, its webhooks and front ends elsewhere.
+all namespaces, because an application also needs its operator, its webhooks and front ends elsewhere. No Pod is
+deleted here: each is marked as lost, and its ReplicaSet adds a stand-in.
 """
 
 import asyncio
@@ -11,20 +12,20 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 
-from cluster.api.resources import LEASES, NODE_LEASE_NAMESPACE, NODES, PODS, REPLICA_SETS, named
+from cluster.api.resources import NODES, PODS, REPLICA_SETS, named
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.client.rest import delete_by_uid
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.nodes.node_lifecycle import UNREACHABLE
+from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
 from cluster.controller_manager.replicas.lookout import Lookout
 from cluster.controller_manager.volumes.local_volumes import has_kubelet
+from cluster.controller_manager.workloads.stand_ins import NODE_LOST, is_lost
 from cluster.data.replicas.departures import SILENT_TAINT, is_arriving, is_dead, may_leave, without_silent_taint
 from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group
 from cluster.machinery.objects import Key, Object, controller_of, is_ready, key_of, name_of
 from cluster.machinery.status_errors import ApiError, Conflict, NotFound
-from cluster.machinery.timestamps import parse_micro_time
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +40,7 @@ _WRITE_SECONDS, _CATCH_UP_SECONDS = 10.0, 0.5
 class _Loss:
     since: float
     pods: set[str] | None = None
-    """The UIDs of those to delete. They are chosen once, so a successor that returns to the node causes no loop."""
+    """The UIDs of those to mark. They are chosen once, so a stand-in that comes to the node causes no loop."""
 
 
 class StatelessPods:
@@ -47,12 +48,12 @@ class StatelessPods:
 
     def __init__(self, context: Context, lookout: Lookout, wake: Callable[[], None]) -> None:
         self._client, self._events, of = context.client, context.events(LOCAL_PROVISIONER), context.informers.of
-        self._nodes, self._pods, self._leases, self._lookout = of(NODES), of(PODS), of(LEASES), lookout
+        self._nodes, self._pods, self._lookout = of(NODES), of(PODS), lookout
+        self._heartbeats = context.informers.heartbeats
         self._owners = {kind.kind: of(kind) for kind in (REPLICA_SETS, named("replicationcontrollers"))}
         self._pods.add_index("by-node", lambda pod: [pod["spec"].get("nodeName") or ""])
-        self._heard: dict[str, tuple[str, float]] = {}
-        """The last renewal of each node's Lease, and when it happened."""
-        self._suspects: set[str] = set()
+        self._suspects: dict[str, tuple[float, bool]] = {}
+        """The age of each one's heartbeat, and whether its host is silent too."""
         self._losses: dict[str, _Loss] = {}
         self._writing: dict[str, asyncio.Task[None]] = {}
         self._nodes.add_handler(lambda node: None if without_silent_taint(node) is node else wake())
@@ -63,23 +64,20 @@ class StatelessPods:
 
     def suspects(self, *, is_enabled: bool) -> set[str]:
         """Return the nodes whose heartbeat is late, unless their Pods have left and no new ones can arrive."""
-        now, known, self._heard, self._suspects = monotonic(), self._heard, {}, set()
-        for node in filter(has_kubelet, self._nodes.list()) if is_enabled and self._leases.is_watching else ():
-            lease = self._leases.get(Key(NODE_LEASE_NAMESPACE, name := name_of(node)))
-            if not lease or not (renewed := lease["spec"].get("renewTime")):
-                continue
-            if name not in known:  # the last leader may have died with the node, so its clock has to do
-                known[name] = renewed, now - max(0.0, (utc_now() - parse_micro_time(renewed)).total_seconds())
-            self._heard[name] = known[name] if known[name][0] == renewed else (renewed, now)
-            if now - self._heard[name][1] >= _LATE_SECONDS and (is_ready(node) or self._movable(name)):
-                self._suspects.add(name)
-        return self._suspects
+        now, self._suspects = utc_now(), {}
+        for node in filter(has_kubelet, self._nodes.list()) if is_enabled else ():
+            if lease := self._heartbeats.lease_of(name := name_of(node)):
+                age = (heartbeat := self._heartbeats.of(lease)).age(lease, now)
+                if age >= _LATE_SECONDS and (is_ready(node) or self._movable(name)):
+                    self._suspects[name] = age, heartbeat.is_host_silent
+        return set(self._suspects)
 
     def follow(self, tasks: asyncio.TaskGroup, groups: Sequence[Group], facts: Callable[[Group], Facts]) -> None:
         now, known, self._losses = monotonic(), self._losses, {}
-        for name in () if self._lookout.are_most_nodes_silent else self._suspects:
+        for name, (age, is_host_silent) in () if self._lookout.are_most_nodes_silent else self._suspects.items():
             own = [group for group in groups if group.claims and name in (group.node, *group.given_up)]
-            if is_dead(self._lookout.node(name), now - self._heard[name][1], ((each, facts(each)) for each in own)):
+            pairs = ((each, facts(each)) for each in own)
+            if is_dead(self._lookout.node(name), age, pairs, is_host_silent=is_host_silent or name in known):
                 loss = self._losses[name] = known.get(name) or _Loss(now)
                 must_yield = now < loss.since + _YIELD_SECONDS and any(is_arriving(group, name) for group in own)
                 if loss.pods is None and not must_yield and _is_closed(self._nodes.get(Key("", name)) or {}):
@@ -89,30 +87,34 @@ class StatelessPods:
             name, clean = name_of(node), without_silent_taint(node)
             is_wanted = name in self._losses and not _is_closed(clean)
             taints = [*((clean.get("spec") or {}).get("taints") or ()), *[SILENT_TAINT] * is_wanted]
-            chosen = self._losses[name].pods if name in self._losses else None
+            chosen = (self._losses[name].pods if name in self._losses else None) or set()
             pods = [pod for pod in self._movable(name) if pod["metadata"]["uid"] in chosen] if chosen else []
             if (needs_taints := is_wanted == (clean is node)) or pods:
-                self._writing[name] = tasks.create_task(self._write(node, taints if needs_taints else None, pods))
+                self._writing[name] = tasks.create_task(
+                    self._write(node, taints if needs_taints else None, pods, chosen)
+                )
 
     def _movable(self, node: str) -> list[Object]:
         def is_movable(pod: Object) -> bool:
             reference = controller_of(pod) or {}
             owners = self._owners.get(reference.get("kind", ""))
             owner = owners.get(Key(key_of(pod).namespace, reference["name"])) if owners is not None else None
-            return owner is not None and may_leave(pod, owner["spec"]["template"])
+            return owner is not None and not is_lost(pod) and may_leave(pod, owner["spec"]["template"])
 
         return list(filter(is_movable, self._pods.by_index("by-node", node)))
 
-    async def _write(self, node: Object, taints: list[Object] | None, pods: Sequence[Object]) -> None:
+    async def _write(self, node: Object, taints: list[Object] | None, pods: Sequence[Object], left: set[str]) -> None:
         if taints is not None:
             patch = {"metadata": {"resourceVersion": node["metadata"]["resourceVersion"]}, "spec": {"taints": taints}}
             async with _logging_failure(f"change the taints of node {name_of(node)}"):
                 await self._client.patch(NODES, name_of(node), patch)
         for pod in pods:
-            async with _logging_failure(f"delete Pod {key_of(pod)} from its dead node"):
-                await delete_by_uid(self._client, PODS, pod)
-                message = f"Node {name_of(node)} does not respond, so the Pod is replaced."
-                self._events.record(pod, "Warning", "NodeLost", message)
+            async with _logging_failure(f"mark Pod {key_of(pod)} as lost"):
+                message = f"Node {name_of(node)} does not respond, so another Pod stands in for this one."
+                unready = pod_condition(pod, "Ready", "False", NODE_LOST, message)
+                await patch_pod_status(self._client, pod, {"conditions": [unready]})
+                left.discard(pod["metadata"]["uid"])
+                self._events.record(pod, "Warning", NODE_LOST, message)
         await asyncio.sleep(_CATCH_UP_SECONDS)
 
 

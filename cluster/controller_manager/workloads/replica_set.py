@@ -26,6 +26,7 @@ from cluster.controller_manager.pods import (
     pod_from_template,
     seconds_until_available,
 )
+from cluster.controller_manager.workloads.stand_ins import Replica, as_stand_in, replicas_of
 from cluster.machinery.labels import NOTHING, Selector
 from cluster.machinery.objects import Key, Object, controller_of, copy_object, is_being_deleted, is_ready
 from cluster.machinery.status_errors import ApiError
@@ -40,6 +41,8 @@ class ReplicaPlan:
 
     create: int = 0
     delete: tuple[Object, ...] = ()
+    lost: tuple[Object, ...] = ()
+    """Those for which the new Pods stand in."""
 
 
 def plan_replicas(desired: int, pods: Sequence[Object], neighbours: Sequence[Object] | None = None) -> ReplicaPlan:
@@ -50,6 +53,12 @@ def plan_replicas(desired: int, pods: Sequence[Object], neighbours: Sequence[Obj
     if not surplus:
         return ReplicaPlan()
     return ReplicaPlan(delete=tuple(in_order_of_deletion(pods, neighbours)[: min(surplus, BURST)]))
+
+
+def plan_stand_ins(replicas: Sequence[Replica]) -> ReplicaPlan:
+    if lost := tuple(each.pod for each in replicas if each.needs_stand_in)[:BURST]:
+        return ReplicaPlan(create=len(lost), lost=lost)
+    return ReplicaPlan(delete=tuple(pod for each in replicas for pod in each.surplus())[:BURST])
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,15 +155,18 @@ class ReplicaController:
         candidates = self._pods.by_index(BY_CONTROLLER, uid) + self._pods.by_index(
             BY_CONTROLLER, f"orphan/{key.namespace}"
         )
-        pods = await self._claimer.claim(owner, selector, [pod for pod in candidates if is_active(pod)])
+        replicas = replicas_of(await self._claimer.claim(owner, selector, list(filter(is_active, candidates))))
         plan, failure = ReplicaPlan(), None
         if not is_being_deleted(owner):
-            desired = self._desired_replicas(owner)
+            desired, pods = self._desired_replicas(owner), [each.pod for each in replicas]
             plan = plan_replicas(desired, pods, self._related_pods(owner) if len(pods) > desired else None)
+            plan = plan if plan.create or plan.delete else plan_stand_ins(replicas)
             failure = await self._apply(owner, plan)
         template = owner["spec"].get("template") or {}
         now = utc_now()
-        seen = observe(pods, template, int(owner["spec"].get("minReadySeconds") or 0), now)
+        seen = observe(
+            [each.serving for each in replicas], template, int(owner["spec"].get("minReadySeconds") or 0), now
+        )
         if self._reports_terminating:
             terminating_pods = (p for p in candidates if is_terminating(p) and controller_of(p) is not None)
             seen = dataclasses.replace(
@@ -179,8 +191,8 @@ class ReplicaController:
         if plan.create:
             pod = pod_from_template(owner["spec"].get("template") or {}, owner, owner_reference(owner, self._resource))
 
-            async def create(_: int) -> Any:
-                return await self._writer.create(owner, pod)
+            async def create(index: int) -> Any:
+                return await self._writer.create(owner, as_stand_in(pod, plan.lost[index]) if plan.lost else pod)
 
             _, failure = await slow_start(plan.create, create)
             return failure

@@ -122,8 +122,7 @@ class NodeFences(NodeLeases):
         """Return the `silences` of the terms that are revoked now. Raises ApiError, TimeoutError or ValueError."""
         await self._read()
         self._save()
-        ended = {name for name, term in self._promises.terms.items() if term.is_revoked and self._is_saved}
-        return {name: seconds for name, seconds in self.silences().items() if name in ended}
+        return self._promises.revoked_silences() if self._is_saved else {}
 
     async def run(self) -> None:
         """Run until cancelled."""

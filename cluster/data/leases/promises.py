@@ -22,6 +22,15 @@ ASK_SECONDS, _ANSWER_SECONDS = 2.0, 4.0
 _Use = tuple[str, str, str]
 
 
+def after_mark(term: str, mark: str) -> str:
+    """
+    Return the name for a promise of the term that was made after its node had written the mark.
+
+    Such a promise outlasts each lease that the API has confirmed with that mark, or with an earlier one.
+    """
+    return f"{term}@{mark}"
+
+
 class Promises:
     """What one kubelet has promised. It must assume that its predecessor made a promise just before it stopped."""
 
@@ -30,6 +39,8 @@ class Promises:
         self.terms: dict[str, Term] = {}
         """Those of which this node is the witness."""
         self._promised: dict[_Use, float] = {}
+        self._marks: dict[_Use, str] = {}
+        """The last one that each node has named in a request."""
 
     def follow(self, witness: str, terms: Collection[Term]) -> None:
         """
@@ -47,17 +58,32 @@ class Promises:
         self.terms = {term.name: term for term in (*kept, *terms) if term.witness == witness}
         uses = set(map(_use, self.terms.values()))
         self._promised = {use: time for use, time in self._promised.items() if use in uses}
+        self._marks = {use: mark for use, mark in self._marks.items() if use in uses}
 
     def give(self, node: str, names: Iterable[str]) -> list[str]:
-        """Return the terms that are confirmed for this node."""
-        given = [name for name in names if (term := self.terms.get(name)) and term.node == node and not term.is_revoked]
-        self._promised |= {_use(self.terms[name]): self._clock() for name in given}
+        """Return the terms that are confirmed for this node. The names can also come from `after_mark`."""
+        given = []
+        for name, _, mark in (each.partition("@") for each in names):
+            if (term := self.terms.get(name)) and term.node == node and not term.is_revoked:
+                self._promised[_use(term)] = self._clock()
+                if mark:
+                    self._marks[_use(term)] = mark
+                else:
+                    given.append(name)
         return given
 
     def silences(self) -> dict[str, float]:
-        """Return for each term the seconds since the last promise that its node has got for its claim."""
-        now = self._clock()
-        return {name: now - self._promised.get(_use(term), self._started) for name, term in self.terms.items()}
+        """Return the seconds since the last promise for each term's node and claim, also by its `after_mark` name."""
+        now, silences = self._clock(), {}
+        for name, term in self.terms.items():
+            silences[name] = now - self._promised.get(_use(term), self._started)
+            if mark := self._marks.get(_use(term)):
+                silences[after_mark(name, mark)] = silences[name]
+        return silences
+
+    def revoked_silences(self) -> dict[str, float]:
+        """Return the `silences` of the terms that are revoked."""
+        return {name: each for name, each in self.silences().items() if self.terms[name.partition("@")[0]].is_revoked}
 
 
 def _use(term: Term) -> _Use:

@@ -15,7 +15,7 @@ from cluster.api.storage.replicas import RENEWAL, RENEWED_AT
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.data.leases.lease import Lease
-from cluster.data.leases.promises import ASK_SECONDS, Witnesses
+from cluster.data.leases.promises import ASK_SECONDS, Witnesses, after_mark
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 
@@ -34,6 +34,8 @@ class ReplicaRenewal:
         self._client, self._clock, self._read = client, clock, read
         self._witnesses = Witnesses(client)
         self._due = -math.inf
+        self._mark = ""
+        """The last one whose write has ended."""
         self._failures: dict[str, tuple[float, str]] = {}
         """Since when each term has got no promise, and why."""
 
@@ -74,12 +76,15 @@ class ReplicaRenewal:
         began, annotations = self._clock(), {RENEWAL: secrets.token_hex(8), RENEWED_AT: format_time(utc_now())}
         async with asyncio.timeout(_API_SECONDS):
             await self._client.patch(resources.NODES, node, {"metadata": {"annotations": annotations}})
+        self._mark = annotations[RENEWAL]
         return began
 
     async def _ask(self, address: str, leases: Sequence[Lease]) -> None:
         began, why = self._clock(), "it does not know the lease"
+        names = [lease.fence.term for lease in leases]
+        names += [after_mark(term, self._mark) for term in names if self._mark]
         try:
-            confirmed = await self._witnesses.ask(address, [lease.fence.term for lease in leases])
+            confirmed = await self._witnesses.ask(address, names)
         except ApiError as error:
             confirmed, why = [], str(error)
         for lease in leases:

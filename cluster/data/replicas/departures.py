@@ -17,16 +17,17 @@ _OWN_VOLUMES = {"name", "configMap", "secret", "projected", "downwardAPI", "empt
 """The fields of the volumes that no other Pod can write to."""
 
 
-def is_dead(node: NodeFacts, unheard: float, groups: Iterable[tuple[Group, Facts]]) -> bool:
+def is_dead(node: NodeFacts, unheard: float, groups: Iterable[tuple[Group, Facts]], *, is_host_silent: bool) -> bool:
     """
     Return whether neither the API nor a witness hears from the node. `unheard` is the age of its heartbeat.
 
-    `groups` are those that are on the node, or have been promoted away from it.
+    `groups` are those that are on the node, or have been promoted away from it. Without such a promotion, the host must
+    be silent too, because its Pods keep serving while only its kubelet is stopped.
     """
     pairs = list(groups)
     is_given_up = any(node.name in group.given_up for group, _ in pairs)
     is_heard = any(group.node == node.name and not why_lost(group, facts) for group, facts in pairs)
-    return unheard >= LEASE_WAIT and (is_given_up or not node.is_reachable) and not is_heard
+    return unheard >= LEASE_WAIT and (is_given_up or (is_host_silent and not node.has_answered)) and not is_heard
 
 
 def is_arriving(group: Group, node: str) -> bool:
@@ -38,7 +39,7 @@ def is_arriving(group: Group, node: str) -> bool:
 
 def may_leave(pod: Object, template: Object) -> bool:
     """
-    Return whether a ReplicaSet's Pod may be replaced while it possibly still runs. `template` is that of its owner.
+    Return whether a ReplicaSet's Pod may get a stand-in while it possibly still runs. `template` is that of its owner.
 
     A toleration of its own says how long the Pod should stay, and a Pod that names its node would only return there.
     """

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from cluster.data.leases.promise_times import ACROSS_RESTARTS
+from cluster.data.leases.promises import after_mark
 from cluster.data.leases.timers import SHORT
 from cluster.data.replicas.groups import Group
 
@@ -51,8 +52,11 @@ class NodeFacts:
     """For how long it has had a `disk_failure`."""
     unusable: float = 0.0
     """For how long it has not been `is_usable`."""
+    mark: str = ""
     mark_age: float = math.inf
-    """The time since it was seen to renew a lease through the API, or to start again."""
+    """The time since it was first seen with the `mark`, with which it has renewed a lease through the API."""
+    boot_age: float = math.inf
+    """The time since it was seen to start again."""
     renewal_age: float = math.inf
     """The time since it last renewed a lease through the API, even if that was before this controller's start."""
     silences: Mapping[str, float] = field(default_factory=dict)
@@ -165,7 +169,7 @@ def silence_of(group: Group, facts: Facts) -> float:
     terms = [record.term for record in group.records.values()]
     reports = [facts.node(term.witness).silences.get(term.name) for term in terms if term is not None]
     heard = min((seconds for seconds in reports if seconds is not None), default=host.unanswered)
-    return 0.0 if host.has_answered else min(heard, host.mark_age)
+    return 0.0 if host.has_answered else min(heard, _api_silence(group, facts))
 
 
 def lapse_of(group: Group, facts: Facts) -> float:
@@ -175,7 +179,7 @@ def lapse_of(group: Group, facts: Facts) -> float:
     A revoked term cannot be renewed. So a node that is ready long afterwards has found its way back to the API.
     """
     host = facts.node(group.node)
-    seconds = min(_witness_silence(group, facts), host.mark_age, host.answered)
+    seconds = min(_witness_silence(group, facts), _api_silence(group, facts), host.answered)
     return 0.0 if group.is_revoked and host.is_ready and seconds >= _UNREADY_SECONDS else seconds
 
 
@@ -184,6 +188,13 @@ def time_without_writes(group: Group, facts: Facts) -> float:
     host = facts.node(group.node)
     without_lease = min(_witness_silence(group, facts, ACROSS_RESTARTS), host.renewal_age)
     return max(silence_of(group, facts), lapse_of(group, facts), host.failed, without_lease)
+
+
+def _api_silence(group: Group, facts: Facts) -> float:
+    """Return for how long the node has not turned to the API. A mark does not count if the witness has heard later."""
+    host, terms = facts.node(group.node), (record.term for record in group.records.values())
+    is_past = all(term and after_mark(term.name, host.mark) in facts.node(term.witness).silences for term in terms)
+    return min(math.inf if is_past else host.mark_age, host.boot_age)
 
 
 def _witness_silence(group: Group, facts: Facts, ending: str = "") -> float:

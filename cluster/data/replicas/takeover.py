@@ -15,6 +15,7 @@ from cluster.client.rest import get_or_none
 from cluster.clock import monotonic
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.errors import BackupError
+from cluster.data.leases.promises import after_mark
 from cluster.data.replicas.copying import Copying
 from cluster.data.replicas.decision import promoted
 from cluster.data.replicas.directories import holding_on, unchanged_copy
@@ -102,9 +103,10 @@ async def _wait_for_leases(work: Work, witness: NodeCopies, terms: Collection[st
 
 def seconds_to_wait(terms: Collection[str], silences: Mapping[str, float], node: Object | None, waited: float) -> float:
     """Return when to look again, or 0 if the leases have ended. The terms were revoked `waited` seconds ago. Pure."""
-    has_no_mark = node is not None and RENEWAL not in annotations_of(node)
+    mark = annotations_of(node).get(RENEWAL) if node is not None else ""
+    needs_only_witness = mark is None or all(after_mark(term, mark) in silences for term in terms)
     left = max(LEASE_WAIT - silences.get(term, LEASE_WAIT - _POLL_SECONDS) for term in terms)
-    return 0.0 if left <= 0 and (has_no_mark or waited >= LEASE_WAIT) else max(left, _POLL_SECONDS)
+    return 0.0 if left <= 0 and (needs_only_witness or waited >= LEASE_WAIT) else max(left, _POLL_SECONDS)
 
 
 async def _activate(work: Work, target: NodeCopies, prefix: str) -> list[dt.datetime]:

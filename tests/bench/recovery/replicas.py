@@ -102,7 +102,6 @@ def _measure_waits(figures: Figures, db: Database) -> None:
         db.kubectl("uncordon", record.node)
         drains.append(database.longest_gap(commits, 0))
         record = db.wait_replicated()
-        db.wait_for_old_term()
         with db.writing() as commits:
             time.sleep(random.uniform(5, 10))
             db.cluster.power("kill", record.node)

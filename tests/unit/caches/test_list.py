@@ -36,7 +36,7 @@ BOUNDED_OTHERWISE = {
         NodeApi._pods EquivalenceClass._refused Route53Provider._sets DynamicAnswer._compiled DynamicAnswer._groups
         Sharer._last_by_owner CustomResource._keywords PodNetworks._between PodNetworks._among_peers
         PlainZoneProvider._groups Installation.links Installation.links_by_namespace Haproxy._backends
-        Heartbeats._nodes ReplicaController._progress StatelessPods._heard StatelessPods._losses Users._successors
+        Heartbeats._nodes ReplicaController._progress StatelessPods._suspects StatelessPods._losses Users._successors
     """,
     "the keys come from the Nodes' labels or the address pools": """
         ClusterState._domains NodeLifecycleController._may_execute_at Balancer._disputed

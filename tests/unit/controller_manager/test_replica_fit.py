@@ -16,6 +16,7 @@ from cluster.host_reports.records import MEMBER_REPORTS, MemberReport, MemberSta
 from cluster.machinery.objects import name_of
 from cluster.settings import CONTROL_PLANE_LABEL
 from tests.federations.simulated.data_sites import workload_of
+from tests.replicas.network import API
 from tests.replicas.stories import Cluster, run
 from tests.replicas.worlds import APPLICATION, FRONT_END, NAMESPACE, Rule, Shape, World, application
 from tests.scheduling_objects import node, pod
@@ -233,35 +234,83 @@ def test_a_device_serves_only_one_of_two_pods():
     assert [bool(trial.admit(wanted)) for trial in (first, first, second)] == [False, True, True]
 
 
+def front_ends(cluster: Cluster) -> set[str]:
+    return {name_of(pod) for pod in cluster.member.objects(PODS) if workload_of(pod) == FRONT_END}
+
+
+async def spread_front_ends(cluster: Cluster, **pod: object) -> set[str]:
+    """Give each of three nodes a front end, and return their names."""
+    web = cluster.member.get(DEPLOYMENTS, FRONT_END, NAMESPACE)
+    web["spec"]["template"]["spec"] |= pod
+    cluster.member.put(DEPLOYMENTS, web | {"spec": web["spec"] | {"replicas": 3}})
+    await cluster.wait(10)
+    assert sorted(running(cluster, FRONT_END)) == sorted(cluster.hosts)
+    return front_ends(cluster)
+
+
 @pytest.mark.parametrize("has_volume", [True, False], ids=["with the database", "alone"])
-def test_a_front_end_leaves_a_dead_node_which_gets_no_new_pods_until_it_returns(tmp_path, has_volume):
+def test_a_front_end_has_a_stand_in_until_its_dead_node_returns(tmp_path, has_volume):
     async def story(cluster):
         record = await cluster.replicated()
-        dead = record.node if has_volume else record.replica
-        web = cluster.member.get(DEPLOYMENTS, FRONT_END, NAMESPACE)
-        cluster.member.put(DEPLOYMENTS, web | {"spec": web["spec"] | {"replicas": 3}})
-        await cluster.until(lambda: len(running(cluster, FRONT_END)) == 3)
-        assert dead in running(cluster, FRONT_END)
+        dead, before = record.node if has_volume else record.replica, await spread_front_ends(cluster)
         cluster.set_power(dead, on=False)
         await cluster.until(lambda: len(running(cluster, FRONT_END)) == 3 and running(cluster))
         assert cluster.member.get(NODES, dead)["spec"]["taints"] == [SILENT_TAINT], "Kubernetes has not noticed yet"
+        await cluster.wait(3)
+        status = cluster.member.get(DEPLOYMENTS, FRONT_END, NAMESPACE)["status"]
+        assert (status["replicas"], status["readyReplicas"], len(front_ends(cluster) - before)) == (3, 3, 1)
 
         cluster.set_power(dead, on=True)
         await cluster.until(lambda: not cluster.member.get(NODES, dead)["spec"].get("taints"))
+        await cluster.until(lambda: front_ends(cluster) == before)
 
     run(story, tmp_path, World(3, 3, has_front_end=True))
 
 
-def test_a_front_end_stays_while_a_witness_hears_from_its_node(tmp_path):
+def test_a_stand_in_becomes_the_replica_when_kubernetes_evicts_its_pod(tmp_path):
     async def story(cluster):
         record = await cluster.replicated()
-        web = cluster.member.get(DEPLOYMENTS, FRONT_END, NAMESPACE)
-        cluster.member.put(DEPLOYMENTS, web | {"spec": web["spec"] | {"replicas": 3}})
-        await cluster.until(lambda: record.node in running(cluster, FRONT_END))
-        cluster.faults["kubelet", record.node] = 1
+        before = await spread_front_ends(cluster)
+        cluster.set_power(record.replica, on=False)
+        await cluster.until(lambda: front_ends(cluster) > before)
+        during = front_ends(cluster)
+        await cluster.wait(360)
+        cluster.set_power(record.replica, on=True)
+        await cluster.wait(15)
+        assert front_ends(cluster) < during
+        assert len(running(cluster, FRONT_END)) == len(front_ends(cluster)) == 3
+        assert record.replica not in running(cluster, FRONT_END)
+
+    run(story, tmp_path, World(3, 3, has_front_end=True))
+
+
+def test_a_front_end_without_room_elsewhere_outlasts_a_partition(tmp_path):
+    async def story(cluster):
+        record = await cluster.replicated()
+        port = {"name": FRONT_END, "image": FRONT_END, "ports": [{"containerPort": 80, "hostPort": 80}]}
+        before = await spread_front_ends(cluster, containers=[port])
+        processes = list(cluster.hosts[record.replica].processes.values())
+        cluster.network.cuts.update([(record.replica, API), (API, record.replica)])
+        await cluster.until(lambda: front_ends(cluster) > before)
+        await cluster.wait(40)
+        cluster.network.cuts.clear()
+        await cluster.until(lambda: front_ends(cluster) == before)
+        assert all(any(old is new for new in cluster.hosts[record.replica].processes.values()) for old in processes)
+
+    run(story, tmp_path, World(3, 3, has_front_end=True))
+
+
+@pytest.mark.parametrize("has_volume", [True, False], ids=["with the database", "alone"])
+def test_a_stopped_kubelet_starts_no_second_front_end(tmp_path, has_volume):
+    async def story(cluster):
+        record = await cluster.replicated()
+        before = await spread_front_ends(cluster)
+        cluster.faults["kubelet", record.node if has_volume else record.replica] = 1
         cluster.follow_faults()
-        await cluster.wait(45)
-        assert len(cluster.member.objects(PODS)) == 4
+        await cluster.wait(30)
+        cluster.end_leader(1.0)
+        await cluster.wait(30)
+        assert front_ends(cluster) == before
 
     run(story, tmp_path, World(3, 3, has_front_end=True))
 

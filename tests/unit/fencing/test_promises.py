@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from cluster.api.storage.replicas import Term
-from cluster.data.leases.promises import Promises
+from cluster.data.leases.promises import Promises, after_mark
 
 FIRST = Term(name="first", namespace="shop", claim="data", node="a", witness="b", is_enforced=True)
 NEXT = replace(FIRST, name="next", witness="c", is_enforced=False)
@@ -45,3 +45,14 @@ def test_a_term_from_a_restored_record_is_not_silent_while_a_later_one_was_confi
     promises.give("a", ["later"])
     promises.follow("b", [FIRST])
     assert promises.silences() == {"first": 0.0}
+
+
+def test_a_witness_reports_the_last_mark_that_the_terms_own_node_has_named():
+    promises = Promises(lambda: 0.0)
+    promises.follow("b", [FIRST])
+    for node, mark in (("a", "old"), ("a", "new"), ("c", "foreign")):
+        promises.give(node, ["first", after_mark("first", mark)])
+    assert (promises.silences().keys(), promises.revoked_silences()) == ({"first", after_mark("first", "new")}, {})
+    promises.follow("b", [replace(FIRST, is_revoked=True)])
+    assert promises.give("a", ["first", after_mark("first", "late")]) == []
+    assert promises.revoked_silences().keys() == {"first", after_mark("first", "new")}

@@ -2,17 +2,10 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
+from cluster.controller_manager.heartbeats import Heartbeat
 from cluster.machinery.objects import Key
 from cluster.net.node_prober import Answer
-
-
-class Heartbeat(NamedTuple):
-    unheard: float
-    """Seconds on the leader's clock for which it has watched the Lease without seeing a renewal."""
-    ahead: float | None = None
-    """Seconds by which the holder's clock was ahead at the last renewal; None if the leader has seen none."""
 
 
 @dataclass(frozen=True, slots=True)

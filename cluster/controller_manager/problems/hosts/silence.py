@@ -5,17 +5,15 @@ The node lifecycle controller waits 50 seconds, and a new leader starts them aga
 """
 
 from cluster.api.resources import LEASES, NODE_LEASE_NAMESPACE, NODES
+from cluster.controller_manager.heartbeats import RENEW_SECONDS, Heartbeat
 from cluster.controller_manager.nodes.node_lifecycle import readiness
 from cluster.controller_manager.pods import condition
-from cluster.controller_manager.problems.hosts.signs import Heartbeat
 from cluster.controller_manager.problems.observed import Observed
 from cluster.machinery.objects import Object, key_of, name_of
-from cluster.machinery.timestamps import parse_micro_time
 
 KINDS = (NODES, LEASES)
 """A check that calls `is_silent` reads these."""
-RENEW_SECONDS = 10.0
-_MISSED, _MISSED_AT_FIRST = 3.0, 1.5
+_MISSED = 3.0
 
 
 def heartbeat_of(observed: Observed, lease: Object) -> Heartbeat:
@@ -23,16 +21,8 @@ def heartbeat_of(observed: Observed, lease: Object) -> Heartbeat:
 
 
 def is_lapsed(observed: Observed, lease: Object, interval: float = RENEW_SECONDS) -> bool:
-    """
-    Return whether three renewals are missing.
-
-    A new leader must judge by the time in the Lease. That is also old after an outage of the API, and if the holder's
-    clock is behind, so the leader first waits for longer than one renewal takes.
-    """
-    unheard, ahead = heartbeat_of(observed, lease)
-    if ahead is None and unheard >= _MISSED_AT_FIRST * interval and (renewed := lease["spec"].get("renewTime")):
-        unheard = max(unheard, (observed.now - parse_micro_time(renewed)).total_seconds())
-    return unheard >= _MISSED * interval
+    """Return whether three renewals are missing."""
+    return heartbeat_of(observed, lease).age(lease, observed.now, interval) >= _MISSED * interval
 
 
 def silent_nodes(observed: Observed) -> dict[str, float]:

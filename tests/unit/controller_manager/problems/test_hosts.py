@@ -11,11 +11,12 @@ from msgspec.structs import replace
 
 from cluster.acme.tls_secrets import encoded
 from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODE_LEASE_NAMESPACE, NODES, PODS
+from cluster.controller_manager.heartbeats import Heartbeat
 from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY
 from cluster.controller_manager.problems.evaluate import evaluate, kinds_of
 from cluster.controller_manager.problems.hosts import certificates, cordons, nodes
 from cluster.controller_manager.problems.hosts.checks import CHECKS
-from cluster.controller_manager.problems.hosts.signs import Heartbeat, Signs
+from cluster.controller_manager.problems.hosts.signs import Signs
 from cluster.controller_manager.problems.hosts.silence import is_silent
 from cluster.controller_manager.problems.observed import Check, Listed, Observed
 from cluster.host_reports import records
