@@ -1,7 +1,6 @@
 """Decides when a problem becomes an incident, when that ends, and which receiver must be notified. Pure."""
 
 import hashlib
-import math
 import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
@@ -10,12 +9,11 @@ import msgspec
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import parse_time
+from cluster.notifications.tracking import QUIET_SECONDS, is_due
 from cluster.problems import Findings, Problem, Severity, most_urgent_first, reported_fields
 from cluster.shares.limits import INCIDENTS
 from cluster.shares.tables import Budgets
 
-QUIET_SECONDS = 30.0
-"""An incident ends when its problem has been absent for this long, so that a flapping problem is one incident."""
 RETRY_SECONDS = 24 * 3600.0
 """An incident that has ended is dropped after this time, even if a receiver was not notified."""
 MAX_INCIDENTS = 100
@@ -26,12 +24,10 @@ _NAMESPACE = re.compile(r"(?:^|,)namespace=([\w-]+)|(?:^| )([\w-]+)/")
 
 
 class Incident(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """Times are in seconds since the epoch."""
+    """A problem that has outlasted its delay. Times are in seconds since the epoch."""
 
     problem: Problem
     since: float
-    is_open: bool = False
-    """The problem has outlasted its delay."""
     absent_since: float | None = None
     has_ended: bool = False
     told_start: tuple[str, ...] = ()
@@ -45,17 +41,17 @@ class Incident(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
 
 def encode_incidents(incidents: Sequence[Incident]) -> str:
     """Return the incidents as their ConfigMap stores them, each with its problem in the form that webhooks get."""
-    records = [msgspec.to_builtins(incident) | {"problem": _stored_problem(incident.problem)} for incident in incidents]
-    return msgspec.json.encode(records).decode()
+    return msgspec.json.encode([_stored(incident) for incident in incidents]).decode()
 
 
-def _stored_problem(problem: Problem) -> dict[str, object]:
-    return {**reported_fields(problem), "delay": problem.delay, "occurrence": problem.occurrence}
+def _stored(incident: Incident) -> dict[str, object]:
+    problem = {**reported_fields(incident.problem), "occurrence": incident.problem.occurrence}
+    return {**msgspec.to_builtins(incident), "problem": problem, "isOpen": True}
 
 
 def decode_incidents(text: str) -> list[Incident]:
-    """Read the result of `encode_incidents`. Raises msgspec.DecodeError."""
-    records = msgspec.json.decode(text, type=list[dict[str, Any]])
+    """Read the result of `encode_incidents`. A record that is not open was never sent. Raises msgspec.DecodeError."""
+    records = [record for record in msgspec.json.decode(text, type=list[dict[str, Any]]) if record.get("isOpen")]
     for record in records:
         if isinstance(problem := record.get("problem"), dict):
             problem["reason"] = problem.get("kind")
@@ -66,48 +62,43 @@ def advance(
     incidents: Sequence[Incident], findings: Findings, receivers: Collection[str], now: float
 ) -> list[Incident]:
     """Return the incidents after a pass, oldest first."""
-    firing = {incident.problem.key for incident in incidents if incident.is_open and not incident.has_ended}
-    problems = [
-        each for each in findings.problems if each.key in firing or not (each.is_explained or math.isinf(each.delay))
-    ]
-    present = _limited(problems, {incident.problem.key for incident in incidents if not incident.has_ended})
+    firing = {incident.problem.key for incident in incidents if not incident.has_ended}
+    problems = [replace(each, reason=_cut(each.reason), subject=_cut(each.subject)) for each in findings.problems]
+    present = _limited([each for each in problems if each.key in firing or is_due(each, now)], firing)
     following: list[Incident] = []
     for incident in incidents:
         if incident.has_ended:
             is_owed = not set(receivers) <= set(incident.told_end)
             following += [incident] if is_owed and now - (incident.absent_since or 0) < RETRY_SECONDS else []
         elif (problem := present.pop(incident.problem.key, None)) is not None:
-            following.append(_continued(incident, problem, now))
-        elif incident.is_open:
+            following.append(_continued(incident, problem))
+        else:
             absent_since = now if incident.absent_since is None else incident.absent_since
             following.append(
                 replace(incident, absent_since=absent_since, has_ended=now - absent_since >= QUIET_SECONDS)
             )
     for problem in present.values():
         since = parse_time(problem.since).timestamp() if problem.since else now
-        following.append(_continued(Incident(problem, since), problem, now))
+        following.append(Incident(problem, since))
     dropped = {incident.id for incident in [kept for kept in following if kept.has_ended][:-MAX_INCIDENTS]}
     return [incident for incident in following if incident.id not in dropped]
 
 
-def _continued(incident: Incident, problem: Problem, now: float) -> Incident:
+def _continued(incident: Incident, problem: Problem) -> Incident:
     """
-    Open the incident if it is due, and send it again if it has become critical.
+    Return the incident of a problem that lasts. It is sent again if it has become critical.
 
     Its text is otherwise fixed, because a message with an age would cause a write in each pass.
     """
-    if incident.is_open and problem.severity is Severity.CRITICAL is not incident.problem.severity:
+    if problem.severity is Severity.CRITICAL is not incident.problem.severity:
         return replace(incident, problem=problem, absent_since=None, told_start=())
-    if incident.is_open or now - incident.since < problem.delay:
-        return replace(incident, absent_since=None)
-    return replace(incident, problem=problem, is_open=True)
+    return replace(incident, absent_since=None)
 
 
 def _limited(
     problems: Sequence[Problem], known: Collection[tuple[str, str, str]]
 ) -> dict[tuple[str, str, str], Problem]:
     """Known problems keep their places, or their end would be announced. Critical ones have spare places."""
-    problems = [replace(each, reason=_cut(each.reason), subject=_cut(each.subject)) for each in problems]
     present: dict[tuple[str, str, str], Problem] = {}
     room, left_out = MAX_INCIDENTS - len(known), 0
     budgets = {is_critical: Budgets() for is_critical in (False, True)}
@@ -141,7 +132,7 @@ def _cut(text: str) -> str:
 def owed(incidents: Sequence[Incident], receiver: str) -> Iterator[Incident]:
     """Yield a message for each start and end that the receiver lacks. `has_ended` says which one it is."""
     for incident in incidents:
-        if incident.is_open and receiver not in incident.told_start:
+        if receiver not in incident.told_start:
             yield replace(incident, has_ended=False)
         if incident.has_ended and receiver not in incident.told_end:
             yield incident

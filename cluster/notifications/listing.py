@@ -11,7 +11,7 @@ from cluster.api.problems.kinds import CHECKS, CLUSTER_PROBLEMS, CURRENT, PROBLE
 from cluster.api.problems.records import object_of, place_of, problem_in, why_unknown, with_acknowledgment
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
-from cluster.machinery.objects import Key, Object, key_of
+from cluster.machinery.objects import Key, Object, key_of, name_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.problems import Problem, Ref, most_urgent_first
@@ -44,6 +44,10 @@ async def _objects(client: ApiClient) -> list[Object]:
     return [obj for page in pages for obj in page["items"]]
 
 
+def _current(checks: Sequence[Object]) -> Object | None:
+    return next((check for check in checks if name_of(check) == CURRENT), None)
+
+
 def within_limits(problems: Sequence[Problem]) -> list[Problem]:
     """Return the first problems of each namespace, and one that says so if there are more."""
     counts: Counter[str] = Counter()
@@ -71,13 +75,19 @@ class Listing:
         self._check: Object | None = None
 
     async def load(self) -> list[Problem]:
-        """Read the objects, and return their problems. There are none while the kinds are not installed."""
-        try:
-            self._stored = {key_of(obj): obj for obj in await _objects(self._client)}
-        except NotFound:
-            self._stored = {}
-        self._check = await get_or_none(self._client, CHECKS, CURRENT)
+        """Read the objects, and return their problems. Raises ApiError."""
+        await self._read()
         return [problem_in(obj, utc_now().date()) for obj in self._stored.values()]
+
+    async def _read(self) -> bool:
+        """Return whether the kinds are installed, which a new cluster does only after its controllers have started."""
+        try:
+            objects, checks = await asyncio.gather(_objects(self._client), self._client.list(CHECKS))
+        except NotFound:
+            self._stored, self._check = {}, None
+            return False
+        self._stored, self._check = {key_of(obj): obj for obj in objects}, _current(checks["items"])
+        return True
 
     def acknowledged(self, problem: Problem, today: dt.date) -> Problem:
         """Return the problem with the acknowledgment that its object has."""
@@ -92,8 +102,8 @@ class Listing:
         """
         last = self._check["status"] if self._check else None
         is_due = last is None or not 0 <= (time - parse_time(last["time"])).total_seconds() < RENEW_SECONDS
-        if is_due:
-            await self.load()
+        if is_due and not await self._read():
+            return
         wanted = {key_of(obj): obj for obj in map(object_of, within_limits(problems))}
         changed = [key for key, obj in wanted.items() if obj["status"] != self._stored.get(key, {}).get("status")]
         changed += [key for key in self._stored if key not in wanted]

@@ -130,7 +130,7 @@ class Notifier:
         findings = await self._find()
         record.incidents = advance(record.incidents, findings, [receiver.name for receiver in listeners], unix_time())
         await record.save()  # first, so that a message that is repeated after a crash has the same ID
-        firing = [incident for incident in record.incidents if incident.is_open and not incident.has_ended]
+        firing = [incident for incident in record.incidents if not incident.has_ended]
         counts = Counts(incident.problem.severity for incident in firing)
         for severity in Severity:
             INCIDENTS.set(counts[severity], severity.value)

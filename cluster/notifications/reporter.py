@@ -11,13 +11,14 @@ from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, unix_time
-from cluster.machinery.status_errors import ApiError, NotFound
+from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import from_unix
 from cluster.notifications import tracking
 from cluster.notifications.listing import RENEW_SECONDS, Listing
 from cluster.notifications.notifier import Notifier
 from cluster.problems import Findings, Problem, Ref
 from cluster.process.supervision import restart_on_error
+from cluster.waiting import Wait
 
 log = logging.getLogger(__name__)
 
@@ -65,15 +66,22 @@ class Reporter:
 
     async def run(self) -> None:
         """Run until cancelled. Each surface has its own task, so a slow one does not delay the others."""
-        await restart_on_error("problems", self._resume, PASS_SECONDS)
+        if error := await Wait(RENEW_SECONDS).last_obstacle(self._resume):
+            log.warning("cannot read the list of problems, so each one has its grace again: %s", error)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(restart_on_error("problems", self._check, PASS_SECONDS))
             await self._checked.wait()
             tasks.create_task(restart_on_error("list of problems", self._list, PASS_SECONDS))
             await self._notifier.run()
 
-    async def _resume(self) -> None:
-        self._tracked = tracking.resumed(await self._listing.load(), unix_time())
+    async def _resume(self) -> str:
+        """Continue the previous leader's list, or return why not. A list that cannot be read must stop no message."""
+        try:
+            async with asyncio.timeout(PASS_SECONDS):
+                self._tracked = tracking.resumed(await self._listing.load(), unix_time())
+        except (ApiError, TimeoutError, ValueError) as error:
+            return str(error) or "the request timed out"
+        return ""
 
     async def _check(self) -> None:
         while True:
@@ -96,8 +104,6 @@ class Reporter:
             self._checked.clear()
             try:
                 await self._listing.write(*self._findings, from_unix(int(self._time)))
-            except NotFound as error:
-                log.debug("the kinds that list problems are not installed yet: %s", error)
             except (ApiError, TimeoutError) as error:
                 log.warning("cannot list the problems: %s", error)
                 await asyncio.sleep(PASS_SECONDS)

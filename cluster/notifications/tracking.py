@@ -7,9 +7,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cluster.machinery.timestamps import format_time, from_unix, parse_time
-from cluster.notifications.incidents import QUIET_SECONDS
 from cluster.problems import Findings, Problem, Ref, Severity, most_urgent_first
 
+QUIET_SECONDS = 30.0
+"""A problem that returns within this time is the same one, so that a flapping problem is one message."""
 _NAMED = 5
 """How many of the objects that a problem affects its message names."""
 

@@ -7,13 +7,23 @@ import random
 import msgspec
 import pytest
 
-from cluster.notifications.incidents import MAX_INCIDENTS, RETRY_SECONDS, advance, mark_delivered, owed
+from cluster.machinery.timestamps import format_time, from_unix
+from cluster.notifications.incidents import (
+    MAX_INCIDENTS,
+    RETRY_SECONDS,
+    advance,
+    decode_incidents,
+    encode_incidents,
+    mark_delivered,
+    owed,
+)
 from cluster.notifications.receivers import receivers_in
 from cluster.problems import Findings, Problem, Severity, exit_code
 from federation.api.records.application import states_of
 from federation.problems.find import Observed, find_problems
 
-LOST = Problem("MemberLost", "lost", subject="east", severity=Severity.CRITICAL)
+EPOCH = "1970-01-01T00:00:00Z"
+LOST = Problem("MemberLost", "lost", subject="east", severity=Severity.CRITICAL, since=EPOCH)
 NOW = dt.datetime(2026, 12, 30, 12, tzinfo=dt.UTC)
 
 
@@ -31,7 +41,10 @@ def messages_of(passes, is_up=lambda: True):
 
 
 def timeline(text, problem=LOST):
-    return [Findings([problem] * (sign == "x")) for sign in text]
+    """Return a pass for each sign. The problem begins again with each series of x."""
+    starts = (10 * (text.rfind(".", 0, number) + 1) for number in range(len(text)))
+    problems = (msgspec.structs.replace(problem, since=format_time(from_unix(start))) for start in starts)
+    return [Findings([each] * (sign == "x")) for each, sign in zip(problems, text, strict=True)]
 
 
 @pytest.mark.parametrize(
@@ -59,6 +72,17 @@ def test_a_receiver_that_often_fails_gets_the_same_messages_in_the_same_order(se
     assert [message[1:] for message in sent] == [message[1:] for message in messages_of(passes)] != []
 
 
+def test_problems_within_their_delay_are_not_stored_and_are_never_too_many():
+    flood = [msgspec.structs.replace(LOST, subject=str(number), delay=60) for number in range(2 * MAX_INCIDENTS)]
+    assert advance([], Findings(flood), ["hook"], 30) == []
+
+
+def test_only_the_stored_incidents_that_were_open_are_continued():
+    [stored] = msgspec.json.decode(encode_incidents(advance([], Findings([LOST]), ["hook"], 0)))
+    pending = {"problem": {"kind": "Slow", "message": "", "delay": 60}, "since": 0}
+    assert [each.problem.key for each in decode_incidents(msgspec.json.encode([pending, stored]))] == [LOST.key]
+
+
 def test_attempts_stop_a_day_after_the_end():
     incidents = []
     for now, problems in ((0, [LOST]), (10, []), (40, [])):
@@ -70,7 +94,7 @@ def test_attempts_stop_a_day_after_the_end():
 def test_a_flood_of_warnings_fits_into_a_config_map_and_leaves_room_for_a_critical_problem():
     incidents = []
     for now in range(0, 400, 20):
-        flood = [Problem("Pod", "ü" * 5000, "x" * 5000, subject=f"{now // 60}-{n}") for n in range(500)]
+        flood = [Problem("Pod", "ü" * 5000, "x" * 5000, subject=f"{now // 60}-{n}", since=EPOCH) for n in range(500)]
         incidents = advance(incidents, Findings(flood), ["hook"], now)
     incidents = advance(incidents, Findings([*flood, LOST]), ["hook"], 400)
 

@@ -112,7 +112,7 @@ async def test_the_child_has_limited_memory(tmp_path):
 
 def test_a_namespace_cannot_fill_the_incidents():
     subjects = [*(f"Deployment a/{number}" for number in range(250)), "namespace=b,pod=c", "east"]
-    findings = Findings([Problem("Failed", "", subject=subject) for subject in subjects])
+    findings = Findings([Problem("Failed", "", subject=subject, since="1970-01-01T00:00:00Z") for subject in subjects])
     incidents = advance(advance([], findings, (), 0), findings, (), 1)
     assert [incident.problem.subject for incident in incidents] == [*subjects[:25], *subjects[-2:], ""]
 

@@ -147,6 +147,26 @@ async def test_a_viewer_reads_only_the_problems_of_their_namespace_and_a_flood_h
         assert (found.count("Down"), {"TooManyProblems", "Slow"} <= set(found)) == (MAX_IN_NAMESPACE + 1, True)
 
 
+class WithoutTheList(ApiClient):
+    async def request(self, method, path, **options):
+        if CHECKS.group in path:
+            raise ServiceUnavailable("the list cannot be read")
+        return await super().request(method, path, **options)
+
+
+async def test_a_list_that_cannot_be_read_stops_no_message(stack):
+    async with (
+        serving() as listener,
+        real_member(hollow_nodes=0, controllers=OTHERS) as cluster,
+        WithoutTheList(cluster.config) as client,
+    ):
+        await add_receivers(cluster, webhook=f"{listener.url}/hook")
+        async with background(Leader(client, DOWN).run()):
+            await asyncio.sleep(40)
+        assert "has not checked" in (await read_problems(cluster)).unknown
+    assert listener.told() == [("firing", "Down", "Deployment default/web")]
+
+
 class WithPrometheus(ApiClient):
     alerts = None
 
