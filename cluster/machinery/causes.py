@@ -2,7 +2,8 @@
 Why something has failed, as data. Pure.
 
 Errors and Events have upstream's fields and messages, which only people can read. The component that knows the cause
-adds it as a header of the response or an annotation of the Event, and the cluster's problems are derived from that.
+adds it as a header of the response or an annotation of the Event or the Node, and the cluster's problems are derived
+from that.
 """
 
 from typing import NamedTuple
@@ -30,6 +31,6 @@ def decode_cause(text: str) -> Cause | None:
     return Cause(*map(unquote, text.split(" ")[:3])) if text else None
 
 
-def cause_of(event: Object) -> Cause | None:
-    """Return the cause in an Event. It is untrusted, because users can write the Events of their namespaces."""
-    return decode_cause(annotations_of(event).get(ANNOTATION, ""))
+def cause_of(obj: Object) -> Cause | None:
+    """Return the cause in an Event or a Node. It is untrusted, because users can write their namespaces' Events."""
+    return decode_cause(annotations_of(obj).get(ANNOTATION, ""))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Self, TypeVar
 
-from cluster.api.resources import Resource
+from cluster.api.resources import EVENTS, Resource
 from cluster.controller_manager.problems.hosts.signs import Signs
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.problems import Problem
@@ -26,6 +26,7 @@ class Selection(NamedTuple):
 
 Kind = Resource | Selection
 """A custom resource that is not installed has no objects."""
+WARNINGS = Selection(EVENTS, field_selector="type=Warning")
 
 
 class Objects(Protocol):

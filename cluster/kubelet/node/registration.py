@@ -27,9 +27,11 @@ from cluster.kubelet.node.status import (
     runtime_errors,
     runtime_features,
     status_events,
+    why_not_ready,
 )
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.runtime.interface import ContainerRuntime, ContainerRuntimeError, RuntimeStatus, RuntimeVersion
+from cluster.machinery import causes
 from cluster.machinery.objects import Object, annotations_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
 from cluster.net.node_addresses import PROVIDED_IPS, internal_ips
@@ -179,6 +181,9 @@ class NodeRegistration:
             patch = {"metadata": {"labels": missing}}
             self.node = await client.patch(resources.NODES, self._settings.node_name, patch, patch_type="strategic")
 
+    def _lasting_error(self) -> str:
+        return self.runtime_error if monotonic() >= self._tolerated_until else ""
+
     def _status(self, images: list[Object], old: Object) -> Object:
         now = format_time(utc_now())
         return {
@@ -186,7 +191,7 @@ class NodeRegistration:
             **capacity_and_allocatable(self._machine, self._settings, old, self.devices()),
             "conditions": conditions(
                 self.runtime.conditions,
-                self.runtime_error if monotonic() >= self._tolerated_until else "",
+                self._lasting_error(),
                 self.shutting_down,
                 self.pressures(),
                 now,
@@ -213,6 +218,7 @@ class NodeRegistration:
         due = loop.time() - self._written_at >= self._settings.report_interval
         same = _without_heartbeats(status) == _without_heartbeats(self._written)
         own = {PROVIDED_IPS: ",".join(self._settings.node_ips) or None, NODE_ANNOTATION: VERSION}
+        own[causes.ANNOTATION] = why_not_ready(self.runtime.conditions, self._lasting_error(), self.shutting_down)
         changed = {key: value for key, value in own.items() if annotations_of(self.node).get(key) != value}
         has_addresses = not changed and internal_ips(status) == internal_ips(old)
         problems = self.volume_problems()[: volume_problems.MAX_PROBLEMS]

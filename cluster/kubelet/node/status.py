@@ -237,6 +237,16 @@ def status_events(name: str, old: Object, new: Object) -> Iterator[tuple[str, st
         yield "Warning", "Rebooted", f"Node {name} has been rebooted, boot id: {boot}"
 
 
+def why_not_ready(runtime: Sequence[RuntimeCondition], error: str, shutting_down: bool) -> str | None:
+    """Return the cause of a false condition Ready. Its reason is upstream's, which is the same for every cause."""
+    failing = {each.type for each in runtime if not each.status}
+    if shutting_down:
+        return "ShuttingDown"
+    if error or "RuntimeReady" in failing:
+        return "ContainerRuntimeDown"
+    return "NetworkNotReady" if "NetworkReady" in failing else None
+
+
 def runtime_errors(runtime: Sequence[RuntimeCondition], error: str) -> list[str]:
     if error:
         return [f"container runtime is down: {error}"]

@@ -21,6 +21,7 @@ from cluster.kubelet.resources.pid_limits import limit_pids
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerRuntimeError, Sandbox, SandboxSpec
 from cluster.kubelet.volumes.volume import NodeFull, VolumeError
+from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.net.grpc.errors import rpc_error
@@ -28,6 +29,12 @@ from cluster.net.grpc.errors import rpc_error
 NETWORK_RETRY_SECONDS = 1.0
 SETUP_RETRY_SECONDS = 5.0
 RUNTIME_CLASSES = resources.named("runtimeclasses.node.k8s.io")
+_FAULTS_OF_NODE = {
+    "failed to setup network for sandbox": "NetworkSetupFailed",
+    "sandbox image": "SandboxImageMissing",
+    "failed to create containerd container": "RuntimeError",
+}
+"""The steps that fail because of the node, and not of a Pod's spec, as containerd names them. CRI has no codes."""
 
 
 class SetupFailed(Exception):
@@ -153,7 +160,8 @@ class PodSetup:
             sandbox_id = await node.runtime.run_sandbox(spec)
         except ContainerRuntimeError as error:
             message = f"Failed to create pod sandbox: {rpc_error(error.code, error.message)}"
-            self._event(pod, "Warning", "FailedCreatePodSandBox", message)
+            cause = next((Cause(name) for step, name in _FAULTS_OF_NODE.items() if step in error.message), None)
+            node.recorder.record(pod, "Warning", "FailedCreatePodSandBox", message, cause=cause)
             raise SetupFailed(f"cannot create the sandbox: {error.message}") from error
         # Only now, because with the systemd driver the cgroup appears with its first process.
         await asyncio.to_thread(limit_huge_pages, node.cgroups, pod)

@@ -15,6 +15,7 @@ items:
       storage: true
       additionalPrinterColumns:
       - {name: Severity, type: string, jsonPath: .status.severity}
+      - {name: Reason, type: string, jsonPath: .status.reason}
       - {name: Cause, type: string, jsonPath: .status.cause}
       - {name: Since, type: date, jsonPath: .status.since}
       - {name: Message, type: string, jsonPath: .status.message}

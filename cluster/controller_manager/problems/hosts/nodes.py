@@ -3,15 +3,16 @@
 import datetime as dt
 from collections.abc import Iterator
 
-from cluster.api.resources import EVENTS, NODES, PODS
+from cluster.api.resources import NODES, PODS
 from cluster.controller_manager.nodes.node_lifecycle import readiness
 from cluster.controller_manager.pods import condition, phase
 from cluster.controller_manager.problems.hosts import planned
 from cluster.controller_manager.problems.hosts.commands import REPAIRS, provision
 from cluster.controller_manager.problems.hosts.reports import read_reports
 from cluster.controller_manager.problems.hosts.silence import is_silent, silent_nodes
-from cluster.controller_manager.problems.observed import Check, Observed, Selection
+from cluster.controller_manager.problems.observed import WARNINGS, Check, Observed
 from cluster.host_reports.records import DiskState, HostReport
+from cluster.machinery.causes import Cause, cause_of
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.maintenance.cordons import CORDONED_FOR
@@ -21,13 +22,11 @@ from cluster.problems import Problem, Ref, Severity
 from cluster.shell_quoting import shell_command
 from cluster.wording import printable
 
-SANDBOX_EVENTS = Selection(EVENTS, field_selector="reason=FailedCreatePodSandBox")
 _SANDBOX_FAULTS = {
-    "failed to setup network for sandbox": ("NetworkSetupFailed", "cannot set up their network"),
-    "sandbox image": ("SandboxImageMissing", "lacks the image of their sandboxes"),
-    "failed to create containerd container": ("RuntimeError", "cannot create their sandboxes"),
+    "NetworkSetupFailed": "cannot set up their network",
+    "SandboxImageMissing": "lacks the image of their sandboxes",
+    "RuntimeError": "cannot create their sandboxes",
 }
-"""Parts of containerd's messages for failures that the node causes, and not a Pod's spec. CRI has no codes for them."""
 _NOT_READY = {
     "HostSilent": (
         "its host does not respond",
@@ -99,13 +98,10 @@ def _cause(observed: Observed, node: Object, report: HostReport) -> str:
     if is_silent(observed, name_of(node)):
         answer = observed.signs.answers.get(name_of(node), Answer.NONE)
         return {Answer.REFUSED: "KubeletStopped", Answer.ACCEPTED: "KubeletNotReporting"}.get(answer, "HostSilent")
-    # These parts are the same in upstream's kubelet. The condition's reason does not tell them apart.
-    message = (condition(node, "Ready") or {}).get("message") or ""
-    if "node is shutting down" in message:
-        return "ShuttingDown"
-    if "containerd" in report.units or "container runtime is down" in message or "RuntimeReady=false" in message:
+    reported = (cause_of(node) or Cause("")).reason
+    if "containerd" in report.units and reported != "ShuttingDown":
         return "ContainerRuntimeDown"
-    return "NetworkNotReady" if "NetworkReady=false" in message else "KubeletNotReady"
+    return reported if reported in _NOT_READY else "KubeletNotReady"
 
 
 def _is_joining(node: Object) -> bool:
@@ -164,24 +160,25 @@ def _pressures(node: Object) -> Iterator[Problem]:
 
 def _sandbox_failures(observed: Observed) -> Iterator[Problem]:
     """Match the Events to Pods that still have no sandbox, because Events outlive their cause."""
-    faults: dict[str, tuple[str, str]] = {}
-    for event in observed.all(SANDBOX_EVENTS):
-        involved = event["involvedObject"]
-        pod = observed.get(PODS, involved.get("name") or "", involved.get("namespace") or "")
-        if pod and pod["metadata"]["uid"] == involved.get("uid") and _lacks_sandbox(pod):
-            for part, fault in _SANDBOX_FAULTS.items():
-                if part in (event.get("message") or ""):
-                    faults[pod["spec"]["nodeName"]] = fault
-    for name, (cause, why) in faults.items():
+    faults: dict[str, str] = {}
+    for event in observed.all(WARNINGS):
+        if event.get("reason") == "FailedCreatePodSandBox" and (found := cause_of(event)):
+            involved = event.get("involvedObject") or {}
+            pod = observed.get(PODS, involved.get("name") or "", event["metadata"]["namespace"])
+            is_current = pod and pod["metadata"]["uid"] == involved.get("uid") and _lacks_sandbox(pod)
+            if pod and is_current and found.reason in _SANDBOX_FAULTS:
+                faults[pod["spec"]["nodeName"]] = found.reason
+    for name, cause in faults.items():
         if observed.get(NODES, name) and not is_down(observed, name):
             problem = Problem(
                 "NodeCannotStartPods",
-                f"Node {name} is ready, but starts no new Pods, because it {why}.",
-                provision(observed, "cluster"),
+                f"Node {name} is ready, but starts no new Pods, because it {_SANDBOX_FAULTS[cause]}.",
+                "kubectl get events --all-namespaces --field-selector reason=FailedCreatePodSandBox",
                 severity=Severity.CRITICAL,
                 about=Ref("Node", name=name),
                 cause=cause,
-                remedy=f"{REPAIRS} The Events FailedCreatePodSandBox have the error.",
+                remedy="The command shows containerd's error. If you cannot correct its cause on the host, run "
+                f"`{provision(observed, 'cluster')}`, and then reboot the node.",
                 grace=15,
                 delay=120,
             )
@@ -192,4 +189,4 @@ def _lacks_sandbox(pod: Object) -> bool:
     return bool(pod["spec"].get("nodeName")) and phase(pod) == "Pending" and not pod["status"].get("podIP")
 
 
-CHECK = Check("nodes", (*planned.KINDS, PODS, SANDBOX_EVENTS), _find)
+CHECK = Check("nodes", (*planned.KINDS, PODS, WARNINGS), _find)

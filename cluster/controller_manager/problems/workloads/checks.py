@@ -7,10 +7,10 @@ from cluster.controller_manager.jobs.cron_job import CRON_JOBS
 from cluster.controller_manager.jobs.job import JOBS
 from cluster.controller_manager.policy.resource_quota import QUOTAS
 from cluster.controller_manager.problems.hosts import planned
-from cluster.controller_manager.problems.observed import Check
+from cluster.controller_manager.problems.observed import WARNINGS, Check
 from cluster.controller_manager.problems.workloads import applications, claims, jobs, owners, routes, waiting_objects
 from cluster.controller_manager.problems.workloads.refusals import LIMIT_RANGES
-from cluster.controller_manager.problems.workloads.sources import SECRETS, WARNINGS, WEBHOOKS
+from cluster.controller_manager.problems.workloads.sources import SECRETS, WEBHOOKS
 from cluster.controller_manager.workloads.controller_revision import REVISIONS
 from cluster.data.kinds import CLAIMS
 

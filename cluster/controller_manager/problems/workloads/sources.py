@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from cluster.api import resources
-from cluster.controller_manager.problems.observed import Observed, Selection
+from cluster.controller_manager.problems.observed import WARNINGS, Observed, Selection
 from cluster.controller_manager.problems.workloads.faults import seconds_of
 from cluster.machinery.causes import Cause, cause_of
 from cluster.machinery.names import dns_subdomain
@@ -19,7 +19,6 @@ def _without_values(secret: Object) -> Object:
     return {"metadata": metadata, "data": dict.fromkeys(secret.get("data") or (), "")}
 
 
-WARNINGS = Selection(resources.EVENTS, field_selector="type=Warning")
 SECRETS = Selection(resources.SECRETS, field_selector="type!=helm.sh/release.v1", keep=_without_values)
 WEBHOOKS = (
     resources.named("mutatingwebhookconfigurations.admissionregistration.k8s.io"),

@@ -14,13 +14,14 @@ from cluster.api.resources import CONFIG_MAPS, LEASES, NAMESPACES, NODE_LEASE_NA
 from cluster.controller_manager.heartbeats import Heartbeat
 from cluster.controller_manager.nodes.maintenance_window import WINDOW_KEY
 from cluster.controller_manager.problems.evaluate import evaluate, kinds_of
-from cluster.controller_manager.problems.hosts import certificates, cordons, nodes
+from cluster.controller_manager.problems.hosts import certificates, cordons
 from cluster.controller_manager.problems.hosts.checks import CHECKS
 from cluster.controller_manager.problems.hosts.signs import Signs
 from cluster.controller_manager.problems.hosts.silence import is_silent
-from cluster.controller_manager.problems.observed import Check, Listed, Observed
+from cluster.controller_manager.problems.observed import WARNINGS, Check, Listed, Observed
 from cluster.host_reports import records
 from cluster.host_reports.records import Copies, DiskState, HostReport, MemberReport, MemberState, UnitFault, UnitState
+from cluster.machinery import causes
 from cluster.machinery.objects import Key
 from cluster.machinery.timestamps import format_micro_time, format_time, from_unix
 from cluster.maintenance.cordons import CORDONED_FOR, FOR_COMMAND, LEAVING
@@ -63,9 +64,9 @@ class Cluster:
         for name in MASTERS:
             self.members[name] = MemberReport(dict.fromkeys(MASTERS, MemberState.HEALTHY), MASTERS)
 
-    def set_condition(self, node, kind, status, message=""):
+    def set_condition(self, node, kind, status):
         others = [each for each in self.nodes[node]["status"]["conditions"] if each["type"] != kind]
-        row = {"type": kind, "status": status, "message": message, "lastTransitionTime": stamp(self.now)}
+        row = {"type": kind, "status": status, "lastTransitionTime": stamp(self.now)}
         self.nodes[node]["status"]["conditions"] = [*others, row]
 
     def set_member(self, name, state):
@@ -189,11 +190,24 @@ def without_node(cluster):
     cluster.members["m3"] = replace(cluster.members["m3"], host=HostReport())
 
 
-def sandbox_error(message):
+def not_ready(cause):
+    def change(cluster):
+        cluster.set_condition("w", "Ready", "False")
+        cluster.nodes["w"]["metadata"].setdefault("annotations", {})[causes.ANNOTATION] = cause
+
+    return change
+
+
+def sandbox_error(cause):
     def change(cluster):
         waiting = pod("web", "w") | {"status": {"phase": "Pending"}}
-        event = {"metadata": {"name": "e"}, "involvedObject": waiting["metadata"], "message": message}
-        cluster.others |= {PODS: [waiting], nodes.SANDBOX_EVENTS: [event]}
+        metadata = {
+            "name": "e",
+            "namespace": waiting["metadata"]["namespace"],
+            "annotations": {causes.ANNOTATION: cause},
+        }
+        event = {"metadata": metadata, "involvedObject": waiting["metadata"], "reason": "FailedCreatePodSandBox"}
+        cluster.others |= {PODS: [waiting], WARNINGS: [event]}
 
     return change
 
@@ -205,14 +219,12 @@ FAULTS = {
         reports("w", units={"containerd": STOPPED}),
         lambda c: c.set_condition("w", "Ready", "False"),
     ],
-    ("KubeNodeNotReady", "NetworkNotReady", "w"): [
-        lambda c: c.set_condition("w", "Ready", "False", "NetworkReady=false")
-    ],
+    ("KubeNodeNotReady", "NetworkNotReady", "w"): [not_ready("NetworkNotReady")],
     ("KubeNodePressure", "DiskPressure", "w"): [
         reports("w", disks={"/": DiskState.OUT_OF_SPACE}),
         lambda c: c.set_condition("w", "DiskPressure", "True"),
     ],
-    ("NodeCannotStartPods", "NetworkSetupFailed", "w"): [sandbox_error("failed to setup network for sandbox")],
+    ("NodeCannotStartPods", "NetworkSetupFailed", "w"): [sandbox_error("NetworkSetupFailed")],
     ("NodeFilesystemAlmostOutOfSpace", "OutOfInodes", "w"): [reports("w", disks={"/": DiskState.OUT_OF_INODES})],
     ("NodeFilesystemReadOnly", "ReadOnly", "w"): [
         reports("w", disks={"/": DiskState.READ_ONLY}),
@@ -275,7 +287,7 @@ def in_window(cluster, name, phase):
 
 def joining(cluster):
     cluster.nodes["w"]["metadata"]["creationTimestamp"] = stamp(cluster.now)
-    cluster.set_condition("w", "Ready", "False", "NetworkReady=false")
+    not_ready("NetworkNotReady")(cluster)
 
 
 PLANNED = {

@@ -7,6 +7,7 @@ from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.registration import RUNTIME_RESTART_SECONDS, NodeRegistration
 from cluster.kubelet.node.status import MachineFacts
 from cluster.kubelet.runtime.interface import ContainerRuntimeError
+from cluster.machinery.causes import Cause, cause_of
 from tests.fakes import virtual_time
 from tests.fakes.fake_runtime import FakeRuntime
 from tests.fakes.memory_api import MemoryApi, MemoryClient
@@ -44,7 +45,12 @@ def test_only_a_lasting_outage_makes_a_ready_node_not_ready():
             assert await readiness(RUNTIME_RESTART_SECONDS - 1, is_down=True) == ["True"]
             assert "connection refused" in registration.network_error
         assert await readiness(SETTINGS.status_interval + 2, is_down=True) == ["True", "False"]
+        assert cause_of(registration.node) == Cause("ContainerRuntimeDown")
         assert await readiness(5, is_down=False) == ["True"]
+        assert cause_of(registration.node) is None
+        runtime.network_ready = False
+        assert await readiness(SETTINGS.status_interval + 2, is_down=False) == ["True", "False"]
+        assert cause_of(registration.node) == Cause("NetworkNotReady")
         running.cancel()
 
     virtual_time.run(play())
