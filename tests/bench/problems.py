@@ -83,7 +83,7 @@ async def _is_rolled_out(client: ApiClient) -> bool:
 
 
 async def _listed(client: ApiClient, kind: Kind) -> list[Object]:
-    resource, namespace, selector, _ = kind if isinstance(kind, Selection) else Selection(kind)
+    resource, namespace, selector, *_ = kind if isinstance(kind, Selection) else Selection(kind)
     try:
         page = await client.list(resource, namespace=namespace, field_selector=selector)
     except NotFound:  # a custom resource that is not installed

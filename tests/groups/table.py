@@ -248,7 +248,7 @@ POOL = {
     "host-faults": _machines(15, "6_killed_storage", "6_*_faults", "6_out_of_service"),
     "packages": _machines(4, "8_packages"),
     "node-disks": _machines(3, "8_node_disks"),
-    **_divided("problems", _machines(20, "8_problems"), hosts=20),
+    **_divided("problems", _machines(20, "8_problems"), hosts=20, remedies=20),
     "quiet-cluster": _machines(35, "8_quiet_cluster"),
     "offsite": _machines(5, "8_offsite"),
     "host-repair": _machines(4, "8_repair"),

@@ -23,9 +23,11 @@ from tests.machines.problems.faults import (
     DOWN,
     FIRST,
     OF_APPLICATIONS,
+    OF_DATA,
     OF_KUBELET,
     OF_RUNTIME,
     OF_SERVICES,
+    OF_SURROUNDINGS,
     Fault,
 )
 from tests.machines.problems.manifests import DATA, deployment, on_node, stateful_set
@@ -186,6 +188,14 @@ class TestKubeletsOfHosts(Together):
 
 class TestRuntimesOfHosts(Together):
     faults = OF_RUNTIME
+
+
+class TestDataWithRemedies(Together):
+    faults, seconds = OF_DATA, 420
+
+
+class TestSurroundingsWithRemedies(Together):
+    faults, seconds = OF_SURROUNDINGS, 540
 
 
 def test_a_tenant_sees_only_their_own_problems(

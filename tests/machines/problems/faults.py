@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 from cluster.clock import utc_now
 from cluster.machinery.timestamps import format_time
+from cluster.maintenance.cordons import CORDONED_FOR
 from tests.machines.problems.manifests import (
     DATA,
     Object,
@@ -22,6 +23,7 @@ from tests.machines.problems.manifests import (
 from tests.machines.problems.site import PASSWORD, Watched
 from tests.machines.problems.surfaces import Shown
 from tests.machines.short_lived import overdue, put
+from tests.waiting import eventually
 
 CLUSTER = "faults"
 FIRST, SECOND, THIRD = (f"{CLUSTER}-{number}" for number in "123")
@@ -95,6 +97,7 @@ def _quota(pods: int) -> Object:
 
 
 WEB, DATABASE, CLAIM = "Deployment {}/web", "StatefulSet {}/web", "PersistentVolumeClaim {}/data-web-0"
+SCHEDULE = "BackupSchedule {}/backup"
 DOWN, SHORT, STUCK = "ApplicationDown", "ApplicationDegraded", "KubeDeploymentRolloutStuck"
 RECREATE = {"strategy": {"type": "Recreate"}}
 _STATE = {
@@ -240,7 +243,7 @@ OF_APPLICATIONS = (
     ),
     Fault(
         "password",
-        ("BackupSchedule {}/backup", "ApplicationBackupFailed", "WrongPassword"),
+        (SCHEDULE, "ApplicationBackupFailed", "WrongPassword"),
         healthy=[[stateful_set(pod=on_node(FIRST))], lambda site: site.back_up("password", "* * * * *")],
         begin=[_password("another")],
         repair=[_password(PASSWORD)],
@@ -290,5 +293,89 @@ OF_RUNTIME = (
         "containerd",
         (f"Node {SECOND}", "KubeNodeNotReady", "ContainerRuntimeDown"),
         [on(SECOND, "systemctl stop containerd")],
+    ),
+)
+
+
+def _backed_up(namespace: str, node: str) -> list[Step]:
+    """Return the steps that install a database with one row, and wait for its first backup."""
+    return [
+        lambda site: site.install(namespace, stateful_set(pod=on_node(node))).wait_for_rollout("statefulset/web"),
+        f"--namespace={namespace} exec web-0 -- sh -c 'echo kept > {DATA}/row; sync {DATA}/row'",
+        lambda site: site.back_up(namespace, "* * * * *"),
+        f"--namespace={namespace} wait backupschedule/backup --for=jsonpath={{.status.lastBackup}} --timeout=280s",
+    ]
+
+
+def _provision(arguments: str) -> Step:
+    return lambda site: site.must(f"provision {arguments}")
+
+
+def _remove_files(site: Watched) -> None:
+    volume = site.get("pvc", "data-web-0", "-n", "lost")["spec"]["volumeName"]
+    site.on_hosts(f"rm -r {_VOLUMES}/{volume}", only=SECOND)
+
+
+def _has_its_row(namespace: str) -> Step:
+    command = f"kubectl --namespace={namespace} exec web-0 -- cat {DATA}/row"
+    return lambda site: eventually(lambda: site.shell(command).out == "kept\n", f"{namespace} has its row", 180)
+
+
+def _close_bucket(site: Watched) -> None:
+    address, port = site.bucket.removeprefix("http://").split(":")
+    rule = f"ip daddr {address} tcp dport {port} reject with tcp reset"
+    chains = (f"chain c{hook} {{ type filter hook {hook} priority 0; {rule}; }};" for hook in ("output", "forward"))
+    site.on_hosts(f"nft 'table inet bucket {{ {' '.join(chains)} }}'")
+
+
+_ALLOCATIONS = "/run/hanse/cni"
+
+OF_DATA = (
+    Fault(
+        "suspended",
+        (SCHEDULE, "BackupSuspended", ""),
+        healthy=_backed_up("suspended", FIRST),
+        begin=["""patch backupschedule backup --type=merge -p '{"spec":{"suspend":true}}'"""],
+        unsent="its delay is six hours",
+    ),
+    Fault(
+        "held",
+        ("Namespace held", "CopyHeld", ""),
+        begin=[_provision(f"backup restore {CLUSTER} -n suspended --into held --repository=$RESTIC_REPOSITORY")],
+        unsent="a person has asked for the copy",
+    ),
+    Fault(
+        "outgrown",
+        (CLAIM, "LocalClaimAtRisk", "VolumeOverSize"),
+        healthy=[[stateful_set(claim={"storageClassName": "local"})]],
+        begin=[f"exec web-0 -- dd if=/dev/zero of={DATA}/large bs=1M count=50 conv=fsync"],
+    ),
+    Fault(
+        "lost",
+        (CLAIM, "LocalClaimFailing", "VolumeMissing"),
+        healthy=_backed_up("lost", SECOND),
+        begin=["""patch backupschedule backup --type=merge -p '{"spec":{"schedule":"0 2 1 1 *"}}'""", _remove_files],
+        repair=[_provision(f"backup restore-lost {CLUSTER} --lost-disk {SECOND} --yes"), _has_its_row("lost")],
+    ),
+)
+OF_SURROUNDINGS = (
+    Fault(
+        "bucket",
+        (SCHEDULE, "ApplicationBackupFailed", "RepositoryUnavailable"),
+        healthy=_backed_up("bucket", THIRD),
+        begin=[_close_bucket],
+        repair=[on("", "nft delete table inet bucket")],
+    ),
+    Fault(
+        "addresses",
+        (f"Node {FIRST}", "NodeCannotStartPods", "NetworkSetupFailed"),
+        healthy=[[deployment(pod=on_node(FIRST))]],
+        begin=[on(FIRST, f"mount --bind -o ro {_ALLOCATIONS} {_ALLOCATIONS}"), _DELETE_PODS],
+        repair=[on(FIRST, f"umount {_ALLOCATIONS}")],
+    ),
+    Fault(
+        "interrupted",
+        (f"Node {SECOND}", "NodeLeftCordoned", "UpdateInterrupted"),
+        begin=[f"annotate node {SECOND} {CORDONED_FOR}=update", f"cordon {SECOND}"],
     ),
 )

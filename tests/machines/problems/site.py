@@ -19,7 +19,7 @@ PASSWORD = "a long password"
 class Watched(Maintained):
     def __init__(self, operator: Operator, name: str, webhook: Listener, bucket: str, folder: pathlib.Path) -> None:
         super().__init__(operator, name)
-        self.webhook, self._bucket, self._folder = webhook, bucket, folder
+        self.webhook, self.bucket, self._folder = webhook, bucket, folder
         (folder / "webhook.url").write_text(f"{webhook.url}/hook\n")
         (folder / "password").write_text(f"{PASSWORD}\n")
         (folder / "password").chmod(0o600)
@@ -29,7 +29,7 @@ class Watched(Maintained):
         variables = {
             "KUBECONFIG": str(self.kubeconfig),
             "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}",
-            "RESTIC_REPOSITORY": f"s3:{self._bucket}/{BUCKET}",
+            "RESTIC_REPOSITORY": f"s3:{self.bucket}/{BUCKET}",
             "RESTIC_PASSWORD_FILE": str(self._folder / "password"),
         }
         argv = ["env", f"--chdir={self._folder}", "bash", "-ec", command]
