@@ -19,6 +19,8 @@ from cluster.api.storage.replicas import (
     Record,
     survival_of,
 )
+from cluster.client.rest import delete_by_uid
+from cluster.controller_manager.pod_disruption import force_delete
 from cluster.controller_manager.pods import condition
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.kinds import CLAIMS
@@ -39,6 +41,7 @@ from cluster.wording import printable
 _REPORT_INTERVAL = dt.timedelta(seconds=15)
 """How often the time of a replica is written. A new leader knows nothing more recent."""
 _MAX_MESSAGE = 1024
+_GIVEN_UP = "DeletionByVolumeReplicas"
 _AGE = " At the last check, the replica"
 
 
@@ -131,10 +134,11 @@ async def _delete_pods(work: Work, deletions: Iterable[Deletion]) -> None:
     """Delete the Pods, and count each node once from which a running Pod had to go."""
     counted = set[str]()
     for pod, has_stopped, warning in deletions:
-        options: Object = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-        options |= {"gracePeriodSeconds": 0} if has_stopped else {}
         try:
-            await work.client.delete(PODS, name_of(pod), namespace=key_of(pod).namespace, options=options)
+            if has_stopped:  # a Job keeps its Pod, and may not replace it, until its phase says that it has ended
+                await force_delete(work.client, pod, _GIVEN_UP, f"Its volumes have moved to node {work.group.node}")
+            else:
+                await delete_by_uid(work.client, PODS, pod)
         except (NotFound, Conflict):
             continue
         if warning:

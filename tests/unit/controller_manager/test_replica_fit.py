@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from cluster.api.resources import DEPLOYMENTS, LEASES, NODES, PODS
+from cluster.api.resources import DEPLOYMENTS, LEASES, NODES, PODS, named
 from cluster.api.storage.local_volumes import HOSTNAME
 from cluster.api.storage.replicas import Reason, survival_of
 from cluster.controller_manager.replicas import images
@@ -15,10 +15,11 @@ from cluster.data.replicas.departures import SILENT_TAINT, may_leave
 from cluster.host_reports.records import MEMBER_REPORTS, MemberReport, MemberState
 from cluster.machinery.objects import name_of
 from cluster.settings import CONTROL_PLANE_LABEL
+from tests.federations.simulated import data_machines
 from tests.federations.simulated.data_sites import workload_of
 from tests.replicas.network import API
 from tests.replicas.stories import Cluster, run
-from tests.replicas.worlds import APPLICATION, FRONT_END, NAMESPACE, Rule, Shape, World, application
+from tests.replicas.worlds import APPLICATION, FRONT_END, NAMESPACE, Rule, Shape, World, application, workload
 from tests.scheduling_objects import node, pod
 
 
@@ -88,6 +89,34 @@ def test_a_job_beside_a_database_guides_its_replica_but_does_not_hold_it_up(tmp_
         await cluster.until(lambda: running(cluster) == [record.replica])
 
     run(story, tmp_path, World(3, 3, Shape.DEPLOYMENT))
+
+
+def test_pods_that_have_no_node_now_do_not_hold_up_a_promotion(tmp_path):
+    async def story(cluster):
+        await cluster.replicated()
+        [(kind, workload)] = cluster.workloads()
+        cluster.member.put(kind, workload | {"spec": workload["spec"] | {"replicas": 2}})
+        await cluster.wait(12)
+        assert (len(running(cluster)), cluster.reason()) == (1, Reason.REPLICATED)
+        await cluster.lose_node()
+
+    run(story, tmp_path, World(3, 3, Shape.DEPLOYMENT, rule=Rule.HOST_PORT))
+
+
+def test_a_job_that_waits_for_the_end_of_its_pod_continues_after_a_promotion(tmp_path, monkeypatch):
+    monkeypatch.setattr(data_machines, "JOB_SECONDS", 1000)
+
+    async def story(cluster):
+        [(kind, cron_job)] = cluster.workloads()
+        cluster.plane.delete(kind, cron_job)
+        spec = workload(APPLICATION, 1, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}])
+        spec["template"]["spec"]["restartPolicy"] = "Never"
+        policy = {"rules": [{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]}]}
+        job = {"template": spec["template"], "backoffLimit": 0, "podReplacementPolicy": "Failed"}
+        cluster.create(named("jobs.batch"), "import", job | {"podFailurePolicy": policy})
+        await cluster.lose_node()
+
+    run(story, tmp_path, World(3, 3, Shape.CRON_JOB))
 
 
 def test_the_condition_says_which_of_two_claims_gets_the_only_room(tmp_path):

@@ -92,10 +92,17 @@ def successors_of(
     found = [(_Need.SERVICE, _like(pod, {})) for pod in pods if _owner(pod) not in by_uid]
     for workload in sorted(workloads, key=name_of):
         users = _Workload(workload, by_uid, pods, admission)
-        found += users.by_ordinal(claims) if workload["kind"] == "StatefulSet" else users.replicas()
+        own = list(users.by_ordinal(claims) if workload["kind"] == "StatefulSet" else users.replicas())
+        found += _without_surplus(own, {name_of(pod) for pod in pods if pod["spec"].get("nodeName")})
     first = min((need for need, _ in found), default=_Need.IDLE)
     needed, others = [pod for need, pod in found if need is first], [pod for need, pod in found if need is not first]
     return Successors(needed, others, first is _Need.IDLE)
+
+
+def _without_surplus(own: Sequence[tuple[_Need, Object]], placed: Collection[str]) -> list[tuple[_Need, Object]]:
+    """Of a workload's Pods, another node must run those that have a node now, and at least one."""
+    kept = {index for index, (_, pod) in enumerate(own) if name_of(pod) in placed} or {0}
+    return [(need if index in kept else _Need.IDLE, pod) for index, (need, pod) in enumerate(own)]
 
 
 def _owner(obj: Object) -> str:
