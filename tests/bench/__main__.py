@@ -31,6 +31,7 @@ from tests.bench.recovery import (
     lost_site,
     replicas,
     suite as recovery,
+    volume_speed,
 )
 
 SUITES = {
@@ -52,6 +53,7 @@ SUITES = {
     "lost-site": lost_site.measure,
     "copy-cost": copy_cost.measure,
     "replicas": replicas.measure,
+    "volume-speed": volume_speed.measure,
     "backup-requests": backup_requests.measure,
 }
 

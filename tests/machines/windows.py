@@ -30,10 +30,13 @@ class Maintained(KubectlUser):
     def status(self) -> Any:
         return json.loads(self.operator.provision("status", self.name, "--json").out.splitlines()[-1])
 
+    def ssh(self, host: str) -> list[str]:
+        known = f"-oUserKnownHostsFile={self.home / 'known_hosts'}"
+        return ["ssh", "-i", str(self._key), known, f"root@{self.addresses[host]}"]
+
     def on_hosts(self, script: str, without: str = "", only: str = "") -> list[str]:
-        ssh = ["ssh", "-i", str(self._key), f"-oUserKnownHostsFile={self.home / 'known_hosts'}"]
-        addresses = [address for name, address in self.addresses.items() if name != without and only in ("", name)]
-        results = [run([*ssh, f"root@{address}", "sh", "-s"], stdin=script) for address in addresses]
+        names = [name for name in self.addresses if name != without and only in ("", name)]
+        results = [run([*self.ssh(name), "sh", "-s"], stdin=script) for name in names]
         assert not [done.err for done in results if done.code]
         return [without_greeting(done.out) for done in results]
 

@@ -32,14 +32,14 @@ while (1) {
 """
 
 
-def writer_manifest(namespace: str, storage_class: str = "instant", replicas: int = 1) -> str:
+def writer_manifest(namespace: str, storage_class: str = "instant", replicas: int = 1, storage: str = "64Mi") -> str:
     """Return a StatefulSet whose Pods write ten times a second while they have the file /tmp/write."""
     container = {"name": "app", "image": IMAGE, "command": ["perl", "-e", _SCRIPT]}
     pod = {"containers": [{**container, "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]}
     claim = {
         "storageClassName": storage_class,
         "accessModes": ["ReadWriteOnce"],
-        "resources": {"requests": {"storage": "64Mi"}},
+        "resources": {"requests": {"storage": storage}},
     }
     spec = {
         "replicas": replicas,
