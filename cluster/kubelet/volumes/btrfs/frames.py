@@ -22,23 +22,30 @@ class _Frames:
         self._key = hmac.digest(key, f"hanse copy 1/{name}/{base}".encode(), "sha256")
         self._position = 0
 
-    def _mac(self, frame: bytes) -> bytes:
+    def _mac(self, head: bytes, payload: bytes) -> bytes:
         self._position += 1
-        return hmac.digest(self._key, self._position.to_bytes(8) + frame, "sha256")
+        mac = hmac.new(self._key, self._position.to_bytes(8) + head, "sha256")
+        mac.update(payload)
+        return mac.digest()
 
 
 class Writer(_Frames):
-    def frame(self, data: bytes) -> bytes:
-        # Compressing costs more than everything else, so it is first tried on a few samples.
-        sample = b"".join(data[start : start + _SAMPLE] for start in range(0, len(data), MAX_BYTES // 4))
-        is_worthwhile = len(zlib.compress(sample, 1)) < len(sample) * 3 // 4
-        payload = min(data, zlib.compress(data, 1), key=len) if is_worthwhile else data
-        frame = _HEAD.pack(len(payload), payload is not data) + payload
-        return frame + self._mac(frame)
+    def frame(self, data: bytes, *, may_compress: bool = True) -> bytes:
+        payload = min(data, zlib.compress(data, 1), key=len) if may_compress and _is_compressible(data) else data
+        head = _HEAD.pack(len(payload), payload is not data)
+        return b"".join((head, payload, self._mac(head, payload)))
+
+
+def _is_compressible(data: bytes) -> bool:
+    """Try a few samples, because compressing costs more than everything else."""
+    sample = b"".join(data[start : start + _SAMPLE] for start in range(0, len(data), MAX_BYTES // 4))
+    return len(zlib.compress(sample, 1)) < len(sample) * 3 // 4
 
 
 class Reader(_Frames):
-    _pending = b""
+    def __init__(self, key: bytes, name: str, base: str) -> None:
+        super().__init__(key, name, base)
+        self._pending = bytearray()
 
     def feed(self, chunk: bytes) -> Iterator[bytes]:
         """Yield the data of each frame that is complete. Raises VolumeError."""
@@ -49,11 +56,13 @@ class Reader(_Frames):
                 raise VolumeError("the stream is damaged")
             if len(self._pending) < (end := _HEAD.size + length) + _MAC_BYTES:
                 return
-            frame, mac = self._pending[:end], self._pending[end : end + _MAC_BYTES]
-            self._pending = self._pending[end + _MAC_BYTES :]
-            if not hmac.compare_digest(mac, self._mac(frame)):
+            with memoryview(self._pending) as frame:
+                head, payload = bytes(frame[: _HEAD.size]), bytes(frame[_HEAD.size : end])
+                mac = bytes(frame[end : end + _MAC_BYTES])
+            del self._pending[: end + _MAC_BYTES]
+            if not hmac.compare_digest(mac, self._mac(head, payload)):
                 raise VolumeError("the stream is damaged, or belongs to another transfer")
-            yield _decompressed(frame[_HEAD.size :]) if is_compressed else frame[_HEAD.size :]
+            yield _decompressed(payload) if is_compressed else payload
 
 
 def _decompressed(payload: bytes) -> bytes:

@@ -40,7 +40,8 @@ _COPY_BYTES, _CLONE_BYTES, _BLOCK = 2**20, 2**24, 4096
 _COMMAND_COST = 256
 _CLONE_SHARE = 16
 """A clone of fragmented data needs up to about this share of its length for metadata."""
-_PUNCH_HOLE = 3
+_PUNCH_HOLE, _BEGIN_WRITING = 3, 2
+_UNWRITTEN_BYTES = 4 * 2**20
 CREDIT = 8 * 2**20
 """What the receiver may write between two answers."""
 _CREDIT_COMMANDS = 1024
@@ -174,6 +175,12 @@ def _punch_hole(file: int, offset: int, length: int) -> None:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
+def _begin_writing(file: int) -> None:
+    """Let the disk work while the stream arrives. Writing it all at the next sync would stall the node's Pods too."""
+    if _libc.sync_file_range(file, ctypes.c_int64(0), ctypes.c_int64(0), _BEGIN_WRITING):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
 def _set_xattr(name: bytes, attributes: Attributes) -> None:
     if not attributes[_XATTR_NAME].startswith(_HOST_XATTRS):
         os.setxattr(name, attributes[_XATTR_NAME], attributes[_XATTR_DATA], follow_symlinks=False)
@@ -196,6 +203,8 @@ class _Receiver:
         """Every new file begins in the root directory, whose times the stream does not restore afterwards."""
         self._hole_end = -1
         """In the open file."""
+        self._unwritten = 0
+        """What the open file has got since the kernel was last asked to write it to the disk."""
         self._open: tuple[bytes, int] | None = None
         self._in_directory: dict[int, Callable[[bytes, Attributes], object]] = {
             3: self._create_file,
@@ -277,9 +286,13 @@ class _Receiver:
             return
         touched = offset % _BLOCK + len(data)
         self._budget.spend(_COMMAND_COST + touched + -touched % _BLOCK)
+        self._unwritten += len(data)
         while data:
             written = os.pwrite(file, data, offset)
             data, offset = data[written:], offset + written
+        if self._unwritten >= _UNWRITTEN_BYTES:
+            self._unwritten = 0
+            _begin_writing(file)
 
     def _is_hole(self, file: int, offset: int) -> bool:
         """The kernel sends a hole as zeros if the base has data in any part of it. Other zeros are data."""
@@ -295,7 +308,7 @@ class _Receiver:
     def _close(self) -> None:
         if self._open is not None:
             os.close(self._open[1])
-            self._open, self._hole_end = None, -1
+            self._open, self._hole_end, self._unwritten = None, -1, 0
 
     def _rename(self, name: bytes, attributes: Attributes) -> None:
         with _entry(self._target, attributes[_PATH_TO]) as (parent, new):

@@ -22,6 +22,7 @@ import msgspec
 from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import aligning, frames, subvolumes
 from cluster.kubelet.volumes.btrfs.checkpoints import LEAST_BYTES, Position
+from cluster.kubelet.volumes.btrfs.compression import Compression
 from cluster.kubelet.volumes.btrfs.store import Store
 from cluster.kubelet.volumes.btrfs.transfers import Header, Transfer, base_files, base_id
 from cluster.kubelet.volumes.volume import VolumeError
@@ -145,17 +146,22 @@ class Sender:
             False,
         )
 
-        def next_frame() -> bytes:
+        compression = Compression()
+
+        def next_frame() -> tuple[bytes, float]:
+            """Return it with the seconds for making it from the data."""
             nonlocal offset, is_complete
             data = stream.read(offset)
             self._store.copy_files(transfer.volume, transfer.name)  # it may have been deleted to make room
-            offset, is_complete = offset + len(data), not data
-            return writer.frame(data)
+            offset, is_complete, began = offset + len(data), not data, monotonic()
+            return writer.frame(data, may_compress=compression.is_on), monotonic() - began
 
         yield writer.frame(msgspec.json.encode(header))
         while not is_complete:
             stream.kept_blocks = max(_LEAST_BLOCKS, min(_MOST_BLOCKS, _RECENT_BLOCKS // len(self._streams)))
-            yield await stream.call(next_frame)
+            (frame, worked), made = await stream.call(next_frame), monotonic()
+            yield frame
+            compression.record(worked, monotonic() - made)
 
     def _stream(self, transfer: Transfer, offset: int) -> _Stream:
         name = transfer.volume, transfer.name, transfer.base
