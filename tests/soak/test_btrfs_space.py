@@ -251,6 +251,25 @@ async def test_a_deleted_copy_is_listed_until_the_kernel_has_freed_it(site):
     eventually(lambda: subvolumes.sync(pool) or not deleted_subvolumes(pool), "the copy is freed")
 
 
+async def test_commits_are_frequent_while_a_deleted_copy_waits(site):
+    files, pool = await site.make("data"), site.store.pool.path
+    site.kill()
+    sh(f"mount -o remount,commit=1000 {pool}")
+    subvolumes.snapshot(files, copy := pool / "copy", read_only=True)
+    reader, volumes = os.open(copy, os.O_RDONLY), LocalDirectories(site.root).btrfs
+    subvolumes.destroy(copy)
+    await volumes._check_space()
+    committing = asyncio.create_task(volumes._commit_while_cleaning())
+    try:
+        for count in (1, 2, 3):
+            write_without_commit(files / str(count), 4)
+            await until(lambda: quotas.counted(files) >= count * 4 * MIB, "a commit has counted it")  # noqa: B023
+    finally:
+        committing.cancel()
+        await asyncio.gather(committing, return_exceptions=True)
+        os.close(reader)
+
+
 async def test_slow_quotas_are_paused_for_longer_each_time_and_then_apply_again(site):
     files, pool = await site.make("data", 128 * MIB), site.store.pool
     marker = pool.path / quota_pauses.MARKER

@@ -3,6 +3,9 @@ Measure how long the kernel needs to free deleted subvolumes.
 
 It visits each extent whose metadata a copy does not share. With quotas, each deleted copy that is still waiting makes
 that slower, and the commits of the whole file system too. So routine copies must not come faster than they are freed.
+
+The next commit counts the visited extents again, which takes as long as the visits did, and all writers wait for it.
+Frequent commits divide that wait.
 """
 
 from collections import deque
@@ -14,6 +17,8 @@ from cluster.kubelet.volumes.btrfs import trees
 _ROOT_TREE, _ORPHANS, _ORPHAN, _LAST = 1, 2**64 - 5, 48, 2**64 - 1
 _REMEMBERED_SECONDS = 90.0
 """Longer than the longest interval between two routine copies."""
+COMMIT_SECONDS, _COMMITS_END = 0.2, 60.0
+"""The pause between those commits, and the age of a deletion at which they end. A process may keep a subvolume open."""
 _SLOW_SECONDS, _SLOW_DELETIONS, _SLOW_PERIOD = 4.0, 3, 300.0
 
 
@@ -35,6 +40,10 @@ class Cleaning:
     def is_slow(self, now: float) -> bool:
         """Return whether the copies of several passes have lately waited long."""
         return sum(since > now - _SLOW_PERIOD for since in self._slow) >= _SLOW_DELETIONS
+
+    def needs_commits(self, now: float) -> set[int]:
+        """Return the subvolumes that the kernel was probably working on at the last observation."""
+        return {each for each, since in self._since.items() if now < since + _COMMITS_END}
 
     def observe(self, deleted: Set[int], now: float) -> bool:
         """

@@ -7,11 +7,11 @@ import platform
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import NoReturn, TypeVar
 
 from cluster.clock import monotonic
 from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, sizing, subvolumes, transfers
-from cluster.kubelet.volumes.btrfs.cleaning import Cleaning, deleted_subvolumes
+from cluster.kubelet.volumes.btrfs.cleaning import COMMIT_SECONDS, Cleaning, deleted_subvolumes
 from cluster.kubelet.volumes.btrfs.mover import Move, Stopped, allows_sends
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.quota_pauses import PauseEvents
@@ -65,7 +65,7 @@ class BtrfsVolumes:
         self._pause_events = PauseEvents()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
-        self._is_streaming = asyncio.Event()
+        self._is_streaming, self._has_settled = asyncio.Event(), asyncio.Event()
         self._give_way_at = 0.0
         self._fitted = 0.0, 0
         """Until when the last check counts if nothing is written, and what was free then."""
@@ -77,6 +77,7 @@ class BtrfsVolumes:
         await asyncio.to_thread(self.snapshots.thaw_all)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._keep_space())
+            tasks.create_task(self._repeat("commit", self._commit_while_cleaning))
             tasks.create_task(self._repeat("maintain", self._report_and_maintain))
             tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
             tasks.create_task(self._repeat("measure the CPU load beside", self._sample_load))
@@ -156,6 +157,7 @@ class BtrfsVolumes:
             return False
         self.sender.close_abandoned()
         free, (until, before) = await asyncio.to_thread(self._settle), self._fitted
+        self._has_settled.set()
         if free == before and monotonic() < until and not has_garbage:
             return True
         self._fitted = monotonic() + CARE_SECONDS, free
@@ -173,6 +175,24 @@ class BtrfsVolumes:
         elif not self.store.pool.is_native or self.space.limits.status().is_enabled:  # an image must grow in time
             subvolumes.commit(self.store.pool.path)
         return self.store.pool.free_bytes()
+
+    async def _commit_while_cleaning(self) -> NoReturn:
+        """Keep the waits of writers short while quotas count a deleted copy. See cleaning.py."""
+        pool = self.store.pool
+
+        def commit(waiting: set[int]) -> bool:
+            is_counted = subvolumes.is_btrfs(pool.path) and self.space.limits.status().is_enabled  # an image may go
+            if is_needed := is_counted and not pool.mover.is_active and bool(waiting & deleted_subvolumes(pool.path)):
+                subvolumes.commit(pool.path)
+            return is_needed
+
+        while True:
+            await self._has_settled.wait()
+            self._has_settled.clear()
+            while waiting := self.cleaning.needs_commits(monotonic()):
+                await asyncio.sleep(COMMIT_SECONDS)
+                if not await asyncio.to_thread(commit, waiting):
+                    break
 
     def _fit(self) -> bool:
         """Return whether space is still short."""

@@ -38,3 +38,8 @@ def test_one_slow_deletion_is_not_enough_and_slow_ones_are_forgotten():
     assert not observed(samples[:4]).is_slow(16)
     assert observed(samples).is_slow(26)
     assert not observed(samples).is_slow(301)
+
+
+def test_frequent_commits_end_for_a_subvolume_that_a_process_keeps_open():
+    cleaning = observed([(0, {1}), (50, {1, 2})])
+    assert [cleaning.needs_commits(now) for now in (51, 61, 111)] == [{1, 2}, {2}, set()]
