@@ -7,8 +7,10 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from cluster.kubelet.volumes.loop_devices import device_of
 from cluster.kubelet.volumes.mounts import mounts_below
 from cluster.process.file_trees import opened_directory
+from tests.waiting import eventually
 
 _SHUT_DOWN, _WITHOUT_JOURNAL_FLUSH = 0x8004587D, struct.pack("=I", 2)  # source: linux/ext4.h
 _OPTIONS = "loop,commit=600,noauto_da_alloc"
@@ -31,6 +33,8 @@ def cut_power(image: Path, point: Path) -> None:
     with opened_directory(point) as directory:
         fcntl.ioctl(directory, _SHUT_DOWN, _WITHOUT_JOURNAL_FLUSH)
     _unmount(point)
+    # A process that is still exiting, or a new mount namespace, keeps the file system. `mount` would use it again.
+    eventually(lambda: device_of(image) is None, "the kernel has released the disk")
     _mount(image, point)
 
 
