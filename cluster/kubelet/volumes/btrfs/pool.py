@@ -25,8 +25,9 @@ from cluster.process.atomic_file import rename_durably
 DIRECTORY = ".btrfs"
 _MIB = 2**20
 _FOR_METADATA, _LITTLE_METADATA = 256 * _MIB, 16 * _MIB
-# Discarding would punch holes into the image.
-_OPTIONS = ("noatime", "nodiscard")
+# Discarding would punch holes into the image. Without `ssd`, each of several concurrent fsyncs sleeps for a tick of the
+# kernel, and most virtual disks claim to rotate.
+_OPTIONS = ("noatime", "nodiscard", "ssd")
 
 
 class Pool:
