@@ -1,7 +1,7 @@
 """
 Benchmark the classes `local`, `instant` and `replicated` at full speed, and a first copy against `btrfs send` over SSH.
 
-HANSE_GIGABYTES has the sizes of the small and the aged database, by default "0.3 5". These need 32 GB beyond the 15 %
+HANSE_GIGABYTES has the sizes of the small and the aged database, by default "0.3 5". These need 22 GB beyond the 15 %
 of the disk that kubelets keep free. HANSE_SECONDS is the length of a period, by default 8.
 """
 
@@ -20,6 +20,8 @@ from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.data.copies.instant.node_copies import NodeCopies
 from cluster.data.replicas.directories import listing_or_none
+from cluster.kubelet.volumes.btrfs.pool import DIRECTORY
+from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import HOME
 from tests.bench.recovery import database, first_copy
@@ -36,6 +38,7 @@ SOURCE, TARGET = f"{NAME}-2", f"{NAME}-3"
 """All Pods run on the first of the two workers."""
 SECONDS = int(os.environ.get("HANSE_SECONDS", "8"))
 _CLIENTS, _AGED_PAGES_PER_GB, _WRITER_CLAIM = 4, 64_000, "data-app-0"
+_SPEED = r"tps = ([\d.]+)"
 _TRANSACTION = r"""
 \set row random(1, {rows})
 BEGIN; UPDATE accounts SET balance = balance + 1 WHERE id = :row; INSERT INTO commits VALUES (:row); END;
@@ -80,22 +83,25 @@ def three_hosts() -> Iterator[Cluster]:
 
 def measure_small(figures: Figures, cluster: Cluster, gigabytes: float) -> None:
     databases = _create(cluster, CLASSES, gigabytes, aged_pages=0)
-    _measure_commits(figures, f"{gigabytes:g} GB", databases)
+    add_rounds(figures, f"{gigabytes:g} GB: commits", _commits(databases), "/s")
     _measure_random_writes(figures, databases, int(gigabytes * 10**9))
     _delete(databases[2])
-    size, instant = int(min(1, 4 * gigabytes) * 10**9), databases[1]
+    size, instant = int(min(0.8, 4 * gigabytes) * 10**9), databases[1]
     _fill(instant, size)
     first_copy.measure(figures, cluster.site, (SOURCE, TARGET), _volume(instant, _WRITER_CLAIM), size)
     _delete(*databases[:2])
 
 
 def measure_aged(figures: Figures, cluster: Cluster, gigabytes: float) -> None:
-    """The two classes on Btrfs take turns against the same plain directory, so that a smaller disk is enough."""
-    what, pages = f"{gigabytes:g} GB, aged", int(gigabytes * _AGED_PAGES_PER_GB)
-    local, instant = _create(cluster, CLASSES[:2], gigabytes, pages)
-    _measure_commits(figures, f"{what}, first part", [local, instant])
-    _delete(instant)
-    _measure_commits(figures, f"{what}, second part", [local, *_create(cluster, CLASSES[2:], gigabytes, pages)])
+    """The class `replicated` comes last and alone, so that a smaller disk is enough."""
+    what, pages, results = f"{gigabytes:g} GB, aged: commits", int(gigabytes * _AGED_PAGES_PER_GB), {}
+    has_image = f"test -e {LOCAL_VOLUMES_DIR / DIRECTORY}.img && echo yes; true"
+    for classes in (CLASSES[:2], CLASSES[2:]):
+        wait_for(lambda: "yes" not in "".join(cluster.site.on_hosts(has_image)), "the images are gone")
+        databases = _create(cluster, classes, gigabytes, pages)
+        results |= _commits(databases)
+        _delete(*databases)
+    add_rounds(figures, what, results, "/s")
     pauses = cluster.get("events", "-A", "--field-selector=reason=VolumeQuotasPaused")["items"]
     figures.add("pauses of the quotas", len(pauses), "")
 
@@ -105,7 +111,7 @@ def _create(cluster: Cluster, classes: Sequence[str], gigabytes: float, aged_pag
 
     def create(storage_class: str) -> Database:
         db = Database(cluster, storage_class).create(gigabytes, storage_class)
-        size = f"{int(gigabytes * 1.2) + 2}Gi"  # at full speed, the log needs more room
+        size = f"{int(gigabytes * 1024) + 1537}Mi"  # at full speed, the log needs more room
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         db.kubectl("patch", "pvc", CLAIM, "--patch", json.dumps(patch))
         db.kubectl("wait", f"pvc/{CLAIM}", f"--for=jsonpath={{.status.capacity.storage}}={size}", "--timeout=2m")
@@ -139,15 +145,16 @@ def _delete(*databases: Database) -> None:
     wait_for(is_gone, f"the volumes of {', '.join(namespaces)} are gone")
 
 
-def _measure_commits(figures: Figures, what: str, databases: list[Database]) -> None:
+def _commits(databases: list[Database]) -> dict[str, list[float]]:
     def period(db: Database) -> float:
         command = ("pgbench", "--no-vacuum", f"--client={_CLIENTS}", "--file=-", f"--time={_seconds(db)}")
         output = db.kubectl("exec", "-i", "db-0", "--", *command, stdin=_TRANSACTION.format(rows=db.rows))
         database.query(db.endpoint(SOURCE), "CHECKPOINT")
         _settle(db, CLAIM)
-        return float(re.findall(r"tps = ([\d.]+)", output)[0])
+        note(f"{db.namespace}: {(speed := float(re.findall(_SPEED, output)[0])):.0f} commits a second")
+        return speed
 
-    add_rounds(figures, f"{what}: commits", alternate({db.namespace: partial(period, db) for db in databases}), "/s")
+    return alternate({db.namespace: partial(period, db) for db in databases})
 
 
 def _seconds(db: Database) -> int:
@@ -158,24 +165,27 @@ def _seconds(db: Database) -> int:
 def _measure_random_writes(figures: Figures, databases: list[Database], size: int) -> None:
     """The database of the writer's class is its quiet neighbor."""
     waits: dict[str, list[float]] = {db.namespace: [] for db in databases}
-    ages: list[float] = []
+    ages: dict[str, list[float]] = {_WRITER_CLAIM: [], CLAIM: []}
 
     def start(db: Database) -> None:
-        db.kubectl("apply", "-f-", stdin=writer_manifest(db.namespace, db.namespace, storage="2Gi"))
+        db.kubectl("apply", "-f-", stdin=writer_manifest(db.namespace, db.namespace, storage="1Gi"))
         db.kubectl("rollout", "status", "statefulset/app", "--timeout=280s")
         _fill(db, size)
         db.kubectl("exec", "app-0", "--", "perl", "-e", _AGEING, str(size // 8192), "/data/file")
 
     def period(db: Database) -> float:
-        volume, oldest, began = _volume(db, _WRITER_CLAIM), 0.0, time.time()
+        volumes = {claim: _volume(db, claim) for claim in ages if db.namespace == "replicated"}
+        oldest, began = dict.fromkeys(volumes, 0.0), time.time()
         with contextlib.closing(database.Connection(db.endpoint(SOURCE), 120)) as client, ThreadPoolExecutor() as pool:
             writer = pool.submit(db.kubectl, "exec", "app-0", "--", "perl", "-e", _RANDOM_WRITES, str(_seconds(db)))
             neighbor = pool.submit(_longest_commit, client, writer)
-            while db.namespace == "replicated" and not writer.done():
-                oldest = max(oldest, time.time() - max(began, _replica(db, volume)[0]))
+            while volumes and not writer.done():
+                for claim, volume in volumes.items():
+                    oldest[claim] = max(oldest[claim], time.time() - max(began, _replica(db, volume)[0]))
                 time.sleep(1)
         waits[db.namespace].append(neighbor.result())
-        ages.extend([oldest] if oldest else [])
+        for claim, seconds in oldest.items():
+            ages[claim].append(seconds)
         _settle(db, _WRITER_CLAIM)
         return int(writer.result()) / 10**6 / _seconds(db)
 
@@ -185,7 +195,8 @@ def _measure_random_writes(figures: Figures, databases: list[Database], size: in
     add_rounds(figures, "random writes", alternate({db.namespace: partial(period, db) for db in databases}), "MB/s")
     for name, seconds in waits.items():
         add_range(figures, f"longest wait of a quiet neighbor, {name}", seconds, "s")
-    add_range(figures, "greatest age of the writer's replica", ages, "s")
+    add_range(figures, "greatest age of the writer's replica", ages[_WRITER_CLAIM], "s")
+    add_range(figures, "greatest age of the neighbor's replica", ages[CLAIM], "s")
 
 
 def _longest_commit(client: database.Connection, writer: Future[str]) -> float:
