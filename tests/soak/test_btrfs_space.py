@@ -138,6 +138,7 @@ async def copy_within(directories, target):
     source = directories.btrfs.sender.send(Transfer("pvc-data", "a", "", bytes(32)), Position())
     async with contextlib.aclosing(source) as frames:
         await directories.btrfs.receive(Transfer(target, "a", "", bytes(32)), frames)
+        assert await anext(frames, None) is None  # otherwise the stream would stay open for another reader
     assert directories.btrfs.store.has_files(target, "a")
 
 
