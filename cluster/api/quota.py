@@ -23,6 +23,8 @@ MOST_DEVICES = 32
 # Counted under their bare plural, besides `count/<plural>`.
 BARE_COUNTS = frozenset({"replicationcontrollers", "resourcequotas", "secrets", "configmaps", "services"})
 POD_COMPUTE = ("cpu", "memory", "ephemeral-storage")
+SHARED_STORAGE = "local.hanse.io/shared-storage"
+"""Among the `allocatedResources` in a claim's status, which tenants cannot write: the size that is not counted."""
 
 
 def usage_of(qualified: str, obj: Object, now: datetime.datetime | None = None) -> Usage:
@@ -126,6 +128,8 @@ def _claim_usage(claim: Object) -> Usage:
     allocated = (claim.get("status") or {}).get("allocatedResources") or {}
     wanted = ((spec.get("resources") or {}).get("requests") or {}, allocated)
     amount = max((Quantity.parse(amounts["storage"]) for amounts in wanted if "storage" in amounts), default=ZERO)
+    if SHARED_STORAGE in allocated:
+        amount = max(amount - Quantity.parse(allocated[SHARED_STORAGE]), ZERO)
     if amount.decimal % 1:  # round up to an integer number of bytes
         amount = Quantity.parse(amount.value)
     usage["requests.storage"] = amount

@@ -7,7 +7,7 @@ QUICK = {
     "a node dies with the leader, and returns": (
         World(3, 3, Shape.TWO_CLAIMS),
         [(25, "cut_power", "source", 36)],
-        {"promises": 2, "promotions": 2, "full transfers": 2},
+        {"promises": 2, "promotions": 2, "full transfers": 4},
     ),
     "a drain finds the replica's disk full": (
         World(3, 3),

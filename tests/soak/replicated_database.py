@@ -55,9 +55,10 @@ class Cluster:
 
         return eventually(read, f"kubectl gets {arguments}", 120)
 
-    def leader(self) -> str:
-        holder = self.get("lease", "kube-controller-manager", "-n", "kube-system")["spec"]["holderIdentity"]
-        return next(node for node in self.site.addresses if holder.startswith(node))
+    def leader(self, lease: str = "kube-controller-manager") -> str:
+        """Return "" between two leaders."""
+        holder = self.get("lease", lease, "-n", "kube-system")["spec"].get("holderIdentity", "")
+        return next((node for node in self.site.addresses if holder.startswith(node)), "")
 
 
 @dataclasses.dataclass

@@ -7,9 +7,8 @@ from unittest import mock
 from cluster.api.resources import PODS, SECRETS
 from cluster.api.storage.classes import STORAGE_CLASSES
 from cluster.api.storage.replicas import MISSING_WRITES, Reason, survival_of, wants_replica
-from cluster.client.rest import ApiClient
 from cluster.clock import unix_time
-from cluster.controller_manager.replicas import objects
+from cluster.controller_manager.replicas import objects, stateless_pods
 from cluster.data.copies.copiers.instant import STANDBY_PREFIX
 from cluster.data.replicas import promotion, takeover
 from cluster.data.standbys.record import decode_copy, standby_name
@@ -172,13 +171,9 @@ async def test_a_front_end_on_the_dead_node_does_not_wait_for_its_eviction(app, 
 
 
 @protected_scenario(DATABASE, deployment("web", near=[NAME]), **SITES)
-async def test_a_front_end_that_cannot_be_deleted_does_not_hide_its_dead_node(app, before):
-    async def through_dead_webhook(client, resource, name, *, delete=ApiClient.delete, **options):
-        if resource == PODS and name.startswith("web"):
-            raise InternalError('failed calling webhook "policy.example.com": no endpoints available')
-        return await delete(client, resource, name, **options)
-
-    with mock.patch.object(ApiClient, "delete", through_dead_webhook):
+async def test_a_front_end_without_a_stand_in_does_not_hide_its_dead_node(app, before):
+    error = InternalError('failed calling webhook "policy.example.com": no endpoints available')
+    with mock.patch.object(stateless_pods, "patch_pod_status", side_effect=error):
         await app.east.change_node(former := (await replicated(app, app.east)).node, power=False)
         await promoted(app, former)
         await asyncio.sleep(30)

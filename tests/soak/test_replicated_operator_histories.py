@@ -69,6 +69,17 @@ def test_the_claim_of_a_dead_host_is_neither_restored_nor_deleted(tmp_path):
         assert (record_of(team)[0], record_of(team)[1].node) == (volume, before.replica)
 
 
+def test_a_claim_is_lost_with_both_of_its_hosts(tmp_path):
+    with replicated(tmp_path, (1, 2)) as team:
+        _, record = record_of(team)
+        for host in (record.node, record.replica):
+            team.site.destroy_host(host)
+        options = "--dead", record.node, "--dead", record.replica, "--yes"
+        result = team.run(["backup", "restore-lost", team.cluster, *options]).events[-1]
+        assert not result["missing_claims"]
+        assert "no BackupSchedule includes it" in str(result["lost_claims"])
+
+
 def test_a_replicated_claim_moves_to_a_chosen_node(tmp_path):
     with replicated(tmp_path, (1, 2)) as team:
         [target] = set(team.workers()) - {*team.claims.values()}
@@ -128,7 +139,8 @@ def test_the_plan_of_a_pool_says_what_happens_to_a_replicated_claim(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [Step("add_database")], size=(1, 0))
         team.succeed("pools", "add", team.cluster, "extra", "--nodes=1")
-        team.succeed("nodes", "move-volume", team.cluster, *team.claims, "--storage-class=replicated")
+        moved = team.succeed("nodes", "move-volume", team.cluster, *team.claims, "--storage-class=replicated")
+        assert "Leave a manifest that names no class" in moved.stdout, "naming it would break `helm rollback`"
 
         plan = team.succeed("pools", "remove", team.cluster, "extra", "--dry-run").stdout
 

@@ -60,7 +60,7 @@ class Reason(StrEnum):
     IMAGE_MISSING = "ImageMissing"
     ON_ONLY_MASTER = "OnOnlyMaster"
     REPLICA_ON_ONLY_MASTER = "ReplicaOnOnlyMaster"
-    NOT_FENCED = "NotFenced"
+    CANNOT_FENCE = "CannotFence"
     WAITS_FOR_PEERS = "WaitsForPeers"
     SWITCHING = "Switching"
     PROMOTING = "Promoting"
@@ -68,7 +68,13 @@ class Reason(StrEnum):
 
 
 CAN_SWITCH = frozenset(
-    {Reason.REPLICATED, Reason.ON_ONLY_MASTER, Reason.REPLICA_ON_ONLY_MASTER, Reason.NOT_FENCED, Reason.WAITS_FOR_PEERS}
+    {
+        Reason.REPLICATED,
+        Reason.ON_ONLY_MASTER,
+        Reason.REPLICA_ON_ONLY_MASTER,
+        Reason.CANNOT_FENCE,
+        Reason.WAITS_FOR_PEERS,
+    }
 )
 """With these reasons, the replica is current, and a drain moves the claim to it."""
 

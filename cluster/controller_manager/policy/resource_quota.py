@@ -77,7 +77,8 @@ def _may_release_quota(before: Object, after: Object) -> bool:
     """Return whether an update may have released quota."""
     if quota.is_terminal(after) != quota.is_terminal(before):
         return True
-    return bool(before.get("spec") != after.get("spec"))
+    shared = ((each.get("status") or {}).get("allocatedResources") or {} for each in (before, after))
+    return before.get("spec") != after.get("spec") or len({each.get(quota.SHARED_STORAGE) for each in shared}) > 1
 
 
 class ResourceQuotaController:

@@ -69,7 +69,7 @@ class ReplicaController:
         self._lookout, self._jobs = Lookout(context, self._wake), Jobs(self._wake)
         self._users, self._stateless = Users(context, self._lookout), StatelessPods(context, self._lookout, self._wake)
         self._fit, self._images = Fit(context, self._users), Images(context, self._users)
-        self._heartbeats = context.informers.heartbeats
+        self._heartbeats, self._cluster = context.informers.heartbeats, context.settings.cluster_name
         self._stored: Object = {}
         """The newest known version of the ConfigMap."""
         self._records: dict[str, Record] = {}
@@ -216,6 +216,7 @@ class ReplicaController:
         times = [each.complete_until for each in own if each.complete_until is not None]
         return Facts(
             now=utc_now(),
+            cluster=self._cluster,
             node=self._lookout.node,
             nodes=self._lookout.nodes,
             obstacle=lambda node: self._fit.obstacle(group, node) or self._images.obstacle(group, node),

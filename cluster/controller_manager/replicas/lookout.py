@@ -11,6 +11,7 @@ from cluster.api.storage.replicas import RENEWAL, RENEWED_AT, is_shutting_down
 from cluster.api.storage.volume_problems import Reason, problems_of
 from cluster.clock import monotonic, utc_now
 from cluster.controller_manager.context import Context
+from cluster.controller_manager.heartbeats import RENEW_SECONDS
 from cluster.controller_manager.replicas.control_plane import ControlPlane, read_control_plane
 from cluster.controller_manager.volumes.local_volumes import has_kubelet, hostname_of
 from cluster.data.copies.instant.copies import Unavailable
@@ -51,7 +52,7 @@ class Lookout:
 
     def __init__(self, context: Context, on_news: Callable[[], None]) -> None:
         self._client, self._nodes, self._on_news = context.client, context.informers.of(NODES), on_news
-        self._leases = context.informers.of(LEASES)
+        self._leases, self._heartbeats = context.informers.of(LEASES), context.informers.heartbeats
         self._contacts: dict[str, _Contact] = {}
         self._marks: dict[str, tuple[str, float]] = {}
         """The last mark of each node, and when it was first seen."""
@@ -134,6 +135,7 @@ class Lookout:
             is_needed_by_api=self._control_plane.always_needs(name),
             is_needed_for_quorum=self._control_plane.needs_now(name),
             has_answered=has_answered,
+            has_heartbeat=self._has_renewed(name, min(unanswered - _RECENT_SECONDS, 2 * RENEW_SECONDS)),
             unanswered=unanswered,
             answered=now - contact.answering_since if contact and has_answered else 0.0,
             disk_failure=next(failures, ""),
@@ -145,6 +147,11 @@ class Lookout:
             silences=contact.silences if contact and unanswered < SILENT_SECONDS else {},
             enforced=enforced_by(node) if is_guarded(node) else {},
         )
+
+    def _has_renewed(self, name: str, seconds: float) -> bool:
+        """Return whether this leader has seen the node renew its Lease in the last seconds."""
+        heartbeat = self._heartbeats.of(lease) if (lease := self._heartbeats.lease_of(name)) else None
+        return heartbeat is not None and heartbeat.ahead is not None and heartbeat.unheard < seconds
 
     def _note_mark(self, node: Object) -> tuple[str, float]:
         name, mark = name_of(node), annotations_of(node).get(RENEWAL)

@@ -8,6 +8,7 @@ from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group
 from cluster.data.replicas.promotion import is_fenced, request_command
 from cluster.machinery.objects import controller_of, name_of
+from cluster.shell_quoting import shell_command
 
 COPY, TIDY, IMAGES, FOLLOW = "copy", "tidy", "images", "follow"
 """The kinds of jobs. A group runs at most one of each."""
@@ -39,6 +40,15 @@ def _sentence(text: str) -> str:
     return f"{text[0].upper()}{text[1:].rstrip('.')}."
 
 
+def _repair(facts: Facts, name: str) -> str:
+    """Return a sentence with the command for a node that cannot be used, unless Hanse itself is working on it."""
+    if (node := facts.node(name)).is_announced or node.is_leaving:
+        return ""
+    if node.is_up:
+        return f" To use it again, run `{shell_command('kubectl', 'uncordon', name)}`."
+    return f" `{shell_command('provision', 'status', facts.cluster)}` shows what to repair."
+
+
 def _without_files(group: Group, facts: Facts) -> str:
     """The disk may only be unmounted, so a person decides."""
     what = f"{_sentence(facts.errors[FILES])} Check that its disk is mounted."
@@ -53,12 +63,13 @@ def _without_replica(group: Group, facts: Facts, target: str) -> tuple[Reason, s
             return Reason.FIRST_COPY, f"{alone} Node {target} is receiving a copy.{error}"
         if former := next((node for node in sorted(group.given_up) if not facts.node(node).is_reachable), ""):
             message = f"{alone} The next replica is on node {former} if that returns, and otherwise on a free node."
-            return Reason.REPLICA_UNAVAILABLE, message
+            return Reason.REPLICA_UNAVAILABLE, message + _repair(facts, former)
         refusals = "".join(f" {_sentence(why)}" for why in facts.refusals.values())
         return Reason.NO_OTHER_NODE, f"{alone} No other node can take a replica.{refusals}"
     successor = f" Node {target} is receiving a new copy.{error}" if target not in ("", group.replica) else ""
     if why := facts.node(group.replica).why_unusable():
-        return Reason.REPLICA_UNAVAILABLE, f"Node {group.replica}, which has the replica, {why}.{successor}"
+        message = f"Node {group.replica}, which has the replica, {why}."
+        return Reason.REPLICA_UNAVAILABLE, message + (successor or _repair(facts, group.replica))
     if (why := facts.obstacle(group.replica)) and CANNOT_PULL in why:
         return Reason.IMAGE_MISSING, f"Node {group.replica} has the replica, but {why.rstrip('.')}.{successor}"
     if why:
@@ -92,7 +103,7 @@ def _with_replica(group: Group, facts: Facts) -> tuple[Reason, str]:
         return Reason.ON_ONLY_MASTER, f"{has}, but {why}. Bring that one back, or run the Pods on another node."
     if not is_fenced(group):
         why = f"node {host.name} has not reported that its kubelet and its lease guard enforce the lease"
-        return Reason.NOT_FENCED, f"{has}, but {why}."
+        return Reason.CANNOT_FENCE, f"{has}, but {why}."
     if facts.peers().running:
         why = f"the claim would wait for node {host.name} while other Pods of its workload run"
         return Reason.WAITS_FOR_PEERS, f"{has}, but {why}. A member that goes back in time can harm a quorum."

@@ -12,6 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from cluster.api.quota import SHARED_STORAGE
 from cluster.api.storage.annotations import SELECTED_NODE
 from cluster.api.storage.claims import volume_mode
 from cluster.api.storage.local_volumes import Role
@@ -31,7 +32,7 @@ from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
 from cluster.data.standbys.storage import wait_until_bound
 from cluster.data.waiting import for_each
-from cluster.machinery.objects import annotations_of, key_of, labels_of
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of
 from cluster.machinery.status_errors import AlreadyExists, Forbidden, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.shell_quoting import shell_command
@@ -180,11 +181,11 @@ async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> 
         if not created["spec"].get("dataSource"):  # a user's claim with this name must not get other files unreserved
             await former.expect_retained(f"pvc-{created['metadata']['uid']}")
         # This lets the provisioner begin, also after it has given up a node that was full or not ready.
-        change = {"metadata": {"annotations": {SELECTED_NODE: former.node}}}
+        change: Object = {"metadata": {"annotations": {SELECTED_NODE: former.node}}}
         await work.client.patch(CLAIMS, name, change, namespace=namespace)
         await wait_until_bound(work.client, namespace, name)
     except (BackupError, Forbidden) as error:
-        remedy = "Raise the namespace's quota" if isinstance(error, Forbidden) else "Free space on that node"
+        remedy = "Allow that claim in the namespace" if isinstance(error, Forbidden) else "Free space on that node"
         discard = shell_command(
             "kubectl", "annotate", "--overwrite", "pvc", "-n", namespace, claim, f"{DISCARD_WRITES}={name}"
         )
@@ -197,6 +198,9 @@ async def _retain(work: Work, member: Member, former: NodeCopies, copy: str) -> 
     # A user can create a claim with this name, but only the provisioner gives it a volume with the claim's UID.
     if (volume := kept["spec"]["volumeName"]) != f"pvc-{kept['metadata']['uid']}":
         raise BackupError(f"claim {name} is not the one that was created for the files on node {former.node}")
+    status = {"allocatedResources": {SHARED_STORAGE: spec["capacity"]["storage"]}}
+    change = {"metadata": {"uid": kept["metadata"]["uid"]}, "status": status}
+    await work.client.patch(CLAIMS, name, change, namespace=namespace, subresource="status")
     await former.share(member.name, copy, volume)
     await former.activate(volume, copy)
     await former.drop(volume, copy)

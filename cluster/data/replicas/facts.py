@@ -17,6 +17,7 @@ SILENT_SECONDS = 8.0
 """A kubelet that restarts is back sooner."""
 _UNREADY_SECONDS = 90.0
 """A node that cannot reach the API is not ready by then."""
+_CUT_OFF = "sends its heartbeats, but the API server cannot reach its kubelet. Check port 10250 from each master"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +43,8 @@ class NodeFacts:
     """Too few other masters or members are up. It affects only the condition, so that a reboot changes no lease."""
     has_answered: bool = True
     """Its kubelet has answered a moment ago."""
+    has_heartbeat: bool = False
+    """Its kubelet has renewed its Lease after the requests to it began to fail."""
     unanswered: float = 0.0
     """For how long the requests to its kubelet have failed."""
     answered: float = 0.0
@@ -87,6 +90,7 @@ class NodeFacts:
         reasons = {
             "is no longer in the cluster": not self.exists,
             "is restarting": self.is_shutting_down,
+            _CUT_OFF: self.has_heartbeat and not self.is_reachable,
             "does not respond": not self.is_reachable,
             "is not ready": not self.is_ready,
             "has a failed disk": bool(self.disk_failure),
@@ -142,6 +146,8 @@ class Facts:
     nodes: Callable[[], list[NodeFacts]]
     obstacle: Callable[[str], str]
     """Returns why the group's Pods could not run on a node that had its volumes."""
+    cluster: str = ""
+    """Its name in the commands of `provision`."""
     suits_all: Callable[[str], bool] = lambda _: True
     """Returns whether those Pods could run there too that are not needed now, such as a CronJob's beside a database."""
     may_store: Callable[[str], bool] = lambda _: True

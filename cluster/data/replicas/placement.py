@@ -3,6 +3,7 @@
 from cluster.data.replicas.facts import Facts, NodeFacts
 from cluster.data.replicas.groups import Group
 from cluster.data.standbys.provision import NODE_WAIT_SECONDS
+from cluster.machinery.objects import is_ready
 
 REBUILD_SECONDS = 90.0
 """How long a silent node keeps its place. If it returns before another replica is complete, it gets that place back."""
@@ -12,7 +13,8 @@ def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
     """
     Return the node, or "" if none can receive copies now.
 
-    A node that has an earlier copy needs only a difference, so the group waits for it unless it `is_urgent`.
+    A node that has an earlier copy needs only a difference, so the group waits for it unless it `is_urgent`. After a
+    promotion, the files exist only once, so it waits for a silent node only until a Pod is ready.
     """
     host, others = facts.node(group.node), group.others
     name = group.replica or next((node for node in others if node in group.given_up), "")
@@ -35,7 +37,9 @@ def choose_target(group: Group, facts: Facts, *, is_urgent: bool) -> str:
     fallback = keeper.name if keeper is not None and keeper.is_reachable else ""
     if keeper is not None and keeper.exists and not keeper.is_usable and not (is_urgent or keeper.is_leaving):
         is_planned = keeper.is_cordoned or keeper.is_shutting_down
-        if keeper.unusable < (NODE_WAIT_SECONDS if is_planned else REBUILD_SECONDS):
+        has_started = any(pod["spec"].get("nodeName") == host.name and is_ready(pod) for pod in group.pods)
+        is_exposed = not (group.replica or keeper.is_reachable) and has_started
+        if not is_exposed and keeper.unusable < (NODE_WAIT_SECONDS if is_planned else REBUILD_SECONDS):
             return fallback
     usable = [node for node in facts.nodes() if node.is_usable and node.name not in (host.name, *facts.refusals)]
     ranked = [node.name for node in sorted(usable, key=rank) if facts.may_store(node.name)]

@@ -1,6 +1,7 @@
 """Decide whether another node may take the place of one that cannot write, which can lose the last writes. Pure."""
 
 import datetime as dt
+import itertools
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
@@ -101,7 +102,8 @@ def why_not_promote(group: Group, facts: Facts, *, is_lost: bool) -> str:
         return _without_successor(group, facts)
     if not (node := facts.node(successor)).is_up:
         what = "the replica" if successor == group.replica else "older files"
-        return f"Node {successor}, which has {what}, {node.why_unusable()}. Bring one of the two nodes back."
+        why = f"Node {successor}, which has {what}, {node.why_unusable()}. Bring one of the two nodes back."
+        return f"{why} {_advice_for_both(group, facts, successor)}"
     holds, accepted = list(_holds(group, facts, successor, is_lost=is_lost)), waived(group, facts)
     if not (left := [hold for hold in holds if hold.safeguard not in accepted or hold.safeguard is Safeguard.FENCING]):
         return ""
@@ -117,9 +119,21 @@ def why_not_promote(group: Group, facts: Facts, *, is_lost: bool) -> str:
 def _without_successor(group: Group, facts: Facts) -> str:
     silent = [node for node in group.others if not facts.node(node).has_answered]
     others = f" Node {' or '.join(silent)} may have older files, but does not respond." if silent else ""
-    option = "--lost-disk" if facts.node(group.node).has_answered else "--dead"
-    command = shell_command("provision", "backup", "restore-lost", "CLUSTER", option, group.node)
+    command = _restore_command(facts, group.node)
     return f"No other node has a complete copy.{others} If the files are lost for good, run `{command}`."
+
+
+def _advice_for_both(group: Group, facts: Facts, successor: str) -> str:
+    """A node that still shows signs of life can be repaired, and `restore-lost` would refuse to give it up."""
+    node = facts.node(successor)
+    if node.has_heartbeat or (node.is_reachable and not node.disk_failure):
+        return f"`{shell_command('provision', 'status', facts.cluster)}` shows what to repair."
+    return f"If the files on both are lost for good, run `{_restore_command(facts, group.node, successor)}`."
+
+
+def _restore_command(facts: Facts, *nodes: str) -> str:
+    options = (("--lost-disk" if facts.node(node).has_answered else "--dead", node) for node in nodes)
+    return shell_command("provision", "backup", "restore-lost", facts.cluster, *itertools.chain(*options))
 
 
 def _holds(group: Group, facts: Facts, successor: str, *, is_lost: bool) -> Iterator[Hold]:

@@ -9,6 +9,8 @@ from cluster.api.quota import is_terminal
 from cluster.api.resources import DEPLOYMENTS, PODS, REPLICA_SETS, Resource, named
 from cluster.clock import unix_time, utc_now
 from cluster.controller_manager.policy.disruption import BUDGETS, budget_status, needs_scale
+from cluster.controller_manager.workloads.replica_set import plan_stand_ins
+from cluster.controller_manager.workloads.stand_ins import as_stand_in, replicas_of
 from cluster.data.kinds import CLAIMS
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, annotations_of, copy_object, key_of, labels_of, name_of
@@ -108,9 +110,10 @@ class Workloads(StoreUser):
         metadata |= {"labels": {**metadata.get("labels", {}), **labels}, "ownerReferences": [reference(owner)]}
         return self.create(kind, metadata, spec=template["spec"])
 
-    def _add_pod(self, owner: Object) -> None:
+    def _add_pod(self, owner: Object, lost: Object | None = None) -> None:
         self._numbers += 1
-        self._create_owned(PODS, owner, f"{name_of(owner)}-{self._numbers:05}", owner["spec"]["template"])
+        template = as_stand_in(owner["spec"]["template"], lost) if lost else owner["spec"]["template"]
+        self._create_owned(PODS, owner, f"{name_of(owner)}-{self._numbers:05}", template)
 
     def _stateful_set(self, workload: Object) -> Object:
         spec, (namespace, name) = workload["spec"], key_of(workload)
@@ -167,18 +170,20 @@ class Workloads(StoreUser):
             template = {"spec": {field: spec[field] for field in ("replicas", "selector", "template")}}
             self._create_owned(REPLICA_SETS, workload, name, template, **spec["template"]["metadata"]["labels"])
         pods = [pod for replica_set in sets for pod in self._owned(PODS, replica_set) if not is_deleted(pod)]
+        pods = [each.serving for each in replicas_of(pods)]
         ready, updated = _count_ready(pods), sum(hashed.items() <= labels_of(pod).items() for pod in pods)
         available = conditions_with(workload, "Available", ready >= spec["replicas"], reason="MinimumReplicasAvailable")
         status = {"updatedReplicas": updated, "unavailableReplicas": max(0, spec["replicas"] - ready) or None}
         return _counts(workload, len(pods), ready) | status | {"conditions": available}
 
     def _replica_set(self, workload: Object) -> Object:
-        pods, wanted = [pod for pod in self._owned(PODS, workload) if not is_deleted(pod)], workload["spec"]["replicas"]
-        for pod in pods[wanted:]:
+        replicas = replicas_of([pod for pod in self._owned(PODS, workload) if not is_deleted(pod)])
+        plan = plan_stand_ins(replicas[: (wanted := workload["spec"]["replicas"])])
+        for pod in (*plan.delete, *(pod for each in replicas[wanted:] for pod in (each.pod, *each.stand_ins))):
             self.delete(PODS, pod)
-        for _ in range(len(pods), wanted):
-            self._add_pod(workload)
-        return _counts(workload, wanted, _count_ready(pods[:wanted]))
+        for lost in (*plan.lost, *[None] * (wanted - len(replicas))):
+            self._add_pod(workload, lost)
+        return _counts(workload, wanted, _count_ready(each.serving for each in replicas[:wanted]))
 
     def _cron_job(self, workload: Object) -> Object:
         """The schedule is `*/N * * * *`, and Jobs do not overlap."""

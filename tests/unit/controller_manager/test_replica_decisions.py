@@ -32,7 +32,7 @@ def decided(record=REPLICATED, *, pods=(POD,), age=5, is_requested=False, waive=
     known = {name: NodeFacts(name=name, **own) for name, own in special.items()}
     annotations = {GIVE_UP_NODE: "a" * is_requested, WAIVE: waive}
     claim = {"metadata": {"namespace": "shop", "name": "data", "annotations": annotations}}
-    changes = {"obstacle": lambda _: "", "complete_until": NOW - dt.timedelta(seconds=age)} | changes
+    changes = {"obstacle": lambda _: "", "complete_until": NOW - dt.timedelta(seconds=age), "cluster": "prod"} | changes
     facts = Facts(now=NOW, node=known.__getitem__, nodes=lambda: list(known.values()), new_term="new", **changes)
     while (decision := decide(Group((Member("v", record, {}, claim, pods),)), facts)).records["v"] != record:
         record = decision.records["v"]
@@ -72,7 +72,7 @@ REASONS = {
     Reason.IMAGE_MISSING: {"errors": {IMAGES: "it cannot pull db"}},
     Reason.ON_ONLY_MASTER: {"nodes": {"a": {"is_needed_by_api": True}}},
     Reason.REPLICA_ON_ONLY_MASTER: {"nodes": {"b": {"is_needed_by_api": True}, "c": DOWN}},
-    Reason.NOT_FENCED: {"nodes": {"a": {"enforced": {}}}},
+    Reason.CANNOT_FENCE: {"nodes": {"a": {"enforced": {}}}},
     Reason.WAITS_FOR_PEERS: {"peers": lambda: Peers(running=("db-1",))},
     Reason.SWITCHING: {"pods": [], "nodes": {"a": {"is_cordoned": True}}},
     Reason.PROMOTING: {"nodes": {"a": DOWN}},
@@ -167,8 +167,29 @@ def test_a_cordoned_replica_is_promoted_if_another_node_can_run_the_pods():
 
 
 def test_a_claim_without_any_copy_names_the_restore_for_its_kind_of_loss():
-    assert "restore-lost CLUSTER --dead a`" in decided(NEW, nodes={"a": DOWN}).condition[1]
-    assert "restore-lost CLUSTER --lost-disk a`" in decided(NEW, errors={FILES: "node a lacks them"}).condition[1]
+    assert "restore-lost prod --dead a`" in decided(NEW, nodes={"a": DOWN}).condition[1]
+    assert "restore-lost prod --lost-disk a`" in decided(NEW, errors={FILES: "node a lacks them"}).condition[1]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "command"),
+    [
+        ({"a": DOWN, "b": DOWN}, "provision backup restore-lost prod --dead a --dead b"),
+        ({"a": DOWN, "b": DOWN | {"has_heartbeat": True}}, "provision status prod"),
+        ({"b": DOWN}, "provision status prod"),
+        ({"b": {"is_cordoned": True}}, "kubectl uncordon b"),
+    ],
+)
+def test_a_wait_for_the_replicas_node_names_a_command(nodes, command):
+    assert f"`{command}`" in decided(nodes=nodes).condition[1]
+
+
+@pytest.mark.parametrize(("ready", "target"), [("False", ""), ("True", "c")])
+def test_a_promoted_volume_gets_its_next_replica_once_its_pod_is_ready(ready, target):
+    given_up = Term(name="old", namespace="shop", claim="data", node="b", witness="a", is_revoked=True)
+    pod = POD | {"status": {"conditions": [{"type": "Ready", "status": ready}]}}
+    record = Record(node="a", others=("b",), terms=(given_up,))
+    assert decided(record, pods=[pod], nodes={"b": DOWN | {"unusable": 30}}).target == target
 
 
 def test_older_files_never_take_the_place_of_a_replica_that_is_only_down():

@@ -263,6 +263,18 @@ def test_a_device_serves_only_one_of_two_pods():
     assert [bool(trial.admit(wanted)) for trial in (first, first, second)] == [False, True, True]
 
 
+def test_a_replica_that_only_the_api_server_cannot_reach_is_not_called_silent(tmp_path):
+    async def story(cluster):
+        record = await cluster.replicated()
+        cluster.network.cuts[API, record.replica] = 1
+        await cluster.wait(20)
+        assert "the API server cannot reach its kubelet" in survival_of(cluster.claims()[0]).message
+        cluster.set_power(record.replica, on=False)
+        await cluster.until(lambda: "does not respond" in survival_of(cluster.claims()[0]).message)
+
+    run(story, tmp_path, World(4, 3))
+
+
 def front_ends(cluster: Cluster) -> set[str]:
     return {name_of(pod) for pod in cluster.member.objects(PODS) if workload_of(pod) == FRONT_END}
 

@@ -117,7 +117,7 @@ def test_a_switch_after_which_no_pod_starts_goes_back_once(tmp_path, events, sha
             cluster.hosts[name].waiting_reason = "ErrImageNeverPull"
         cluster.plane.cordon(record.node)
         evict(cluster)
-        await cluster.until(lambda: f"`kubectl uncordon {record.node}`" in message(cluster))
+        await cluster.until(lambda: f"go back to node {record.node}, run `kubectl uncordon" in message(cluster))
         assert cluster.reason() == Reason.SWITCHING
 
         cluster.plane.cordon(record.node, on=False)
@@ -235,7 +235,7 @@ def test_a_former_nodes_files_continue_after_their_successor_has_died(tmp_path):
         assert annotations_of(cluster.claims()[0])[MISSING_WRITES].startswith(f"The replica on node {first} has taken")
 
         cluster.set_power(second, on=True)
-        await replicated(cluster)
+        await cluster.until(lambda: not any(term.is_revoked for term in cluster.records()[volume].terms))
         assert [cluster.files(claim) for claim in cluster.member.objects(CLAIMS) if is_retained(claim)] == [(2,)]
 
     run(story, tmp_path, World(5, 5))

@@ -10,13 +10,17 @@ from cluster.machinery.causes import Cause
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 
+_KEEPER_OF_WRITES = "system:serviceaccount:kube-system:volume-replica-controller"
+"""It creates only claims for files that a node already has, and which a refusal would not remove."""
+
 
 class Demand:
     """The usage of a request's object before and after the request."""
 
     def __init__(self, request: AdmissionRequest, obj: Object) -> None:
         self.request, self._obj, self._resource = request, obj, request.resource.qualified
-        self._after = quota.usage_of(self._resource, obj)
+        is_retained = self._resource == "persistentvolumeclaims" and request.user.name == _KEEPER_OF_WRITES
+        self._after = {} if is_retained and request.operation == CREATE else quota.usage_of(self._resource, obj)
         self._before = quota.usage_of(self._resource, request.old) if request.old is not None else {}
 
     def charge_for(self, existing: Object) -> Usage:

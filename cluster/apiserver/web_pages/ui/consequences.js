@@ -6,7 +6,7 @@
 import { claimsOf, controllerOf, isDone, isLocal, lastBackup, survivalOf } from "./records.js";
 
 // As in cluster/api/storage/replicas.py.
-const CAN_SWITCH = new Set(["Replicated", "OnOnlyMaster", "ReplicaOnOnlyMaster", "NotFenced", "WaitsForPeers"]);
+const CAN_SWITCH = new Set(["Replicated", "OnOnlyMaster", "ReplicaOnOnlyMaster", "CannotFence", "WaitsForPeers"]);
 const KEEP_CLAIMS = new Set(["pods", "deployments", "statefulsets", "daemonsets", "replicasets", "replicationcontrollers", "jobs", "cronjobs"]);
 
 const nameOf = ({ metadata }) => metadata.name;

@@ -24,7 +24,7 @@ _REMEDIES: dict[str, str] = {
     Reason.REPLICA_OUTDATED: "Correct the error, and check the space on both nodes.",
     Reason.POD_CANNOT_MOVE: "Make room on the replica's node, relax the Pods' affinity, or give them a controller.",
     Reason.IMAGE_MISSING: "Check the registry and the pull Secret, or import the image on the replica's node.",
-    Reason.NOT_FENCED: "Upgrade the node, and check its service lease-guard.",
+    Reason.CANNOT_FENCE: "Upgrade the node, and check its service lease-guard.",
     Reason.WAITS_FOR_PEERS: "If the Pods replicate their data themselves, acknowledge this, or use the class instant.",
     NOT_CHECKED: "Look for volume-replicas in `journalctl -u kube-controller-manager` on the masters.",
 }

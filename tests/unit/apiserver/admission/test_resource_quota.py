@@ -5,10 +5,12 @@ import asyncio
 import pytest
 
 from cluster.api import resources
+from cluster.api.quota import SHARED_STORAGE, usage_of
 from cluster.apiserver.admission.quota import batches
+from cluster.controller_manager.credentials import account_of
 from cluster.machinery.objects import copy_object
 from cluster.machinery.status_errors import Forbidden, InternalError, TooManyRequests
-from tests.unit.apiserver.admission.chain_requests import admit, chain, named, pod, refused, request, world
+from tests.unit.apiserver.admission.chain_requests import UserInfo, admit, chain, named, pod, refused, request, world
 
 QUOTAS = resources.named("resourcequotas")
 
@@ -42,6 +44,21 @@ async def test_quota_is_charged_until_exhausted() -> None:
     assert await refused(objects, request(pod())) == (
         'pods "x1" is forbidden: exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1'
     )
+
+
+async def test_a_claim_for_a_former_nodes_writes_counts_only_as_far_as_it_is_expanded() -> None:
+    def claim(size):
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+        return named("PersistentVolumeClaim", "kept", "ns", spec=spec)
+
+    objects, kind = world(quota(requests_storage="1Gi")), "persistentvolumeclaims"
+    assert "exceeded quota" in await refused(objects, request(claim("5Gi"), resource=kind))
+    user = UserInfo(f"system:serviceaccount:kube-system:{account_of('volume-replica-controller')}")
+    await admit(objects, request(claim("5Gi"), resource=kind, user=user))
+    assert objects.writes == []
+
+    status = {"status": {"allocatedResources": {SHARED_STORAGE: "5Gi"}}}
+    assert [usage_of(kind, claim(size) | status)["requests.storage"].value for size in ("5Gi", "6Gi")] == [0, 2**30]
 
 
 async def test_compute_quota_requires_requests_and_limits() -> None:
