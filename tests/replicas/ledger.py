@@ -23,7 +23,7 @@ from tests.federations.simulated.data_sites import workload_of
 from tests.replicas.machines import Host, volumes_of
 from tests.replicas.network import API
 from tests.replicas.simulation import Simulation
-from tests.replicas.worlds import APPLICATION, FRONT_END, TWIN, Shape, twin
+from tests.replicas.worlds import APPLICATION, FRONT_END, NAMESPACE, TWIN, Rule, Shape, twin
 
 TWO_WRITERS = "there are two writers"
 WORSE_THAN_TWIN = "the application has stopped, while its twin has stayed up"
@@ -133,7 +133,9 @@ class Ledger:
             return not any(
                 each.node == node or (each.node, each.replica) == (own.node, node) for each in others
             ) and not any(name != volume and place == node for name, place in self.writers.items())
-        return node != own.node and node in world.homes and self.pinned in ("", node)
+        has_rivals = world.rule in (Rule.HOST_PORT, Rule.ANTI_AFFINITY)
+        is_freed = has_rivals and self._simulation.store.get(PODS, Key(NAMESPACE, f"rival-{node}")) is None
+        return node != own.node and (node in world.homes or is_freed) and self.pinned in ("", node)
 
     def _promising(self, reasons: Collection[str] = (Reason.REPLICATED,)) -> set[str]:
         """Return the volumes whose claims have a condition with one of the reasons."""
