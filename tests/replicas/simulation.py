@@ -92,6 +92,9 @@ class ControlPlane(Nodes):
     def report_shutdown(self, name: str) -> None:
         self._set_ready(name, "False", "KubeletNotReady", "node is shutting down")
 
+    def report_runtime(self, name: str, *, is_up: bool) -> None:
+        self._set_ready(name, str(is_up), "KubeletReady" if is_up else "KubeletNotReady", "container runtime")
+
     def report_disk(self, host: Host) -> None:
         node = self._member.get(NODES, host.name)
         failure = volume_problems.VolumeProblem(volume_problems.Reason.DISK_FAILING, "its Btrfs image is read-only")

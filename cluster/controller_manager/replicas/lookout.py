@@ -19,7 +19,7 @@ from cluster.data.copies.instant.node_copies import NodeCopies
 from cluster.data.errors import BackupError
 from cluster.data.leases.fences import enforced_by, is_guarded
 from cluster.data.replicas.facts import LEASE_WAIT, SILENT_SECONDS, NodeFacts
-from cluster.machinery.objects import Key, Object, annotations_of, is_ready, labels_of, name_of
+from cluster.machinery.objects import Key, Object, annotations_of, has_condition, is_ready, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import parse_time
 from cluster.machinery.tolerations import OUT_OF_SERVICE
@@ -60,7 +60,8 @@ class Lookout:
         """The boot ID of each node, and when that was seen to change."""
         self._unusable: dict[str, float] = {}
         self._failed: dict[str, float] = {}
-        """When each node was first seen to be unusable, and to have a failed disk."""
+        self._unready: dict[str, float] = {}
+        """When each node was first seen to be unusable, to have a failed disk, and to report that it is not ready."""
         self._known: dict[str, NodeFacts] = {}
         """Those of this round."""
         self._control_plane = ControlPlane({}, {})
@@ -88,6 +89,7 @@ class Lookout:
         self._boots = {name: boot for name, boot in self._boots.items() if name in involved}
         self._unusable = {name: self._unusable.get(name, now) for name in involved if not self.node(name).is_usable}
         self._failed = {name: self._failed.get(name, now) for name in involved if self.node(name).disk_failure}
+        self._unready = {name: self._unready.get(name, now) for name in involved if _reports_unready(nodes.get(name))}
         self._known = {}
 
     def _has_answered(self, name: str, now: float) -> bool:
@@ -139,6 +141,7 @@ class Lookout:
             unanswered=unanswered,
             answered=now - contact.answering_since if contact and has_answered else 0.0,
             disk_failure=next(failures, ""),
+            unready=now - self._unready.get(name, now),
             failed=now - self._failed.get(name, now),
             mark=mark,
             mark_age=now - marked,
@@ -189,6 +192,10 @@ class Lookout:
                     await self._client.patch(NODES, name, {"metadata": metadata})
             except (ApiError, TimeoutError) as error:
                 log.debug("cannot remove the mark of node %s yet: %s", name, error)
+
+
+def _reports_unready(node: Object | None) -> bool:
+    return node is not None and has_condition(node, "Ready", "False") and not is_shutting_down(node)
 
 
 def _renewal_age(node: Object, mark_age: float) -> float:

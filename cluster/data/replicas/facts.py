@@ -53,6 +53,8 @@ class NodeFacts:
     """Why its kubelet reports that the volumes cannot be written to."""
     failed: float = 0.0
     """For how long it has had a `disk_failure`."""
+    unready: float = 0.0
+    """For how long its own kubelet has reported that it is not ready, other than for a shutdown."""
     unusable: float = 0.0
     """For how long it has not been `is_usable`."""
     mark: str = ""

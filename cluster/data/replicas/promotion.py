@@ -17,6 +17,8 @@ from cluster.shell_quoting import shell_command
 
 MOST_LOSS = dt.timedelta(hours=1)
 """An older replica is promoted only on request, because a backup may be newer."""
+RUNTIME_SECONDS = 90.0
+"""A container runtime that is being upgraded or restarted is back sooner."""
 _OPTIONS = {safeguard.option: safeguard for safeguard in Safeguard}
 
 
@@ -34,6 +36,8 @@ def why_lost(group: Group, facts: Facts) -> str:
         return "does not respond" if is_silent else ""
     if host.disk_failure:
         return f"cannot write, because {host.disk_failure}"
+    if min(host.unready, host.answered) >= RUNTIME_SECONDS:  # its Pods have left their Services, and cannot restart
+        return "cannot run Pods, because its container runtime or its network is not ready"
     if lapse_of(group, facts) >= LEASE_WAIT:
         return "has stopped the Pods, because it reaches neither the API nor the replica's node"
     return ""
@@ -170,7 +174,7 @@ def _why_pods_cannot_follow(group: Group, facts: Facts, successor: str) -> str:
 def _doubt(group: Group, facts: Facts) -> str:
     """Return why waiting is probably better than losing writes."""
     host = facts.node(group.node)
-    waited = max(silence_of(group, facts), lapse_of(group, facts), host.failed)
+    waited = max(silence_of(group, facts), lapse_of(group, facts), host.failed, host.unready)
     has_waited = waited >= NODE_WAIT.total_seconds()
     if not group.pods:
         return "No Pod needs the claim now"

@@ -190,6 +190,22 @@ def test_an_outage_of_all_hosts_is_not_lost_data(tmp_path, has_written_since):
     run(story, tmp_path)
 
 
+def test_a_claim_leaves_a_node_whose_container_runtime_stays_down_with_all_writes(tmp_path):
+    async def story(cluster):
+        volume, record = await replicated(cluster)
+        for is_up, seconds in ((False, 60), (True, 5), (False, 60)):
+            cluster.plane.report_runtime(record.node, is_up=is_up)
+            await wait(cluster, seconds)
+        assert not cluster.records()[volume].term.is_revoked
+        await cluster.until(lambda: cluster.records()[volume].term.is_revoked)
+        (former := cluster.hosts[record.node].disk.directories[volume]).write(1)
+        files = former.files
+        await cluster.until(lambda: cluster.hosts[record.replica].processes)
+        assert cluster.files(cluster.claims()[0]) == files
+
+    run(story, tmp_path)
+
+
 def test_a_claim_leaves_a_read_only_disk_and_gets_its_next_replica_elsewhere(tmp_path):
     """The kubelet cannot save its leases either, but the lease guard has them."""
 
