@@ -2,7 +2,7 @@
 Benchmark the classes `local`, `instant` and `replicated` at full speed, and a first copy against `btrfs send` over SSH.
 
 HANSE_GIGABYTES has the sizes of the small and the aged database, by default "0.3 5". These need 22 GB beyond the 15 %
-of the disk that kubelets keep free. HANSE_SECONDS is the length of a period, by default 8.
+of the disk that kubelets keep free. HANSE_SECONDS is the length of a period, by default 6.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ from tests.soak.replicated_database import CLAIM, Cluster, Database, wait_for
 NAME, CLASSES = "speed", ("local", "instant", "replicated")
 SOURCE, TARGET = f"{NAME}-2", f"{NAME}-3"
 """All Pods run on the first of the two workers."""
-SECONDS = int(os.environ.get("HANSE_SECONDS", "8"))
+SECONDS = int(os.environ.get("HANSE_SECONDS", "6"))
 _CLIENTS, _AGED_PAGES_PER_GB, _WRITER_CLAIM = 4, 64_000, "data-app-0"
 _SPEED = r"tps = ([\d.]+)"
 _TRANSACTION = r"""
@@ -54,7 +54,7 @@ for (1 .. $count) {
     unless ($_ % 8192 and $_ < $count) { $_->sync for @files }
 }
 """
-"""It writes random pages of an idle table again. That fragments its files as updates do, in a tenth of the time."""
+"""It writes random pages of an idle table again. That fragments its files as updates do, but faster."""
 _RANDOM_WRITES = """
 use IO::Handle;
 open(F, "+<", "/data/file") or die; $pages = (-s F) / 8192;
@@ -94,14 +94,15 @@ def measure_small(figures: Figures, cluster: Cluster, gigabytes: float) -> None:
 
 def measure_aged(figures: Figures, cluster: Cluster, gigabytes: float) -> None:
     """The class `replicated` comes last and alone, so that a smaller disk is enough."""
-    what, pages, results = f"{gigabytes:g} GB, aged: commits", int(gigabytes * _AGED_PAGES_PER_GB), {}
     has_image = f"test -e {LOCAL_VOLUMES_DIR / DIRECTORY}.img && echo yes; true"
-    for classes in (CLASSES[:2], CLASSES[2:]):
+
+    def create(classes: Sequence[str]) -> list[Database]:
         wait_for(lambda: "yes" not in "".join(cluster.site.on_hosts(has_image)), "the images are gone")
-        databases = _create(cluster, classes, gigabytes, pages)
-        results |= _commits(databases)
-        _delete(*databases)
-    add_rounds(figures, what, results, "/s")
+        return _create(cluster, classes, gigabytes, int(gigabytes * _AGED_PAGES_PER_GB))
+
+    results = _commits(first := create(CLASSES[:2]))
+    _delete(*first)
+    add_rounds(figures, f"{gigabytes:g} GB, aged: commits", results | _commits(create(CLASSES[2:])), "/s")
     pauses = cluster.get("events", "-A", "--field-selector=reason=VolumeQuotasPaused")["items"]
     figures.add("pauses of the quotas", len(pauses), "")
 
@@ -150,7 +151,8 @@ def _commits(databases: list[Database]) -> dict[str, list[float]]:
         command = ("pgbench", "--no-vacuum", f"--client={_CLIENTS}", "--file=-", f"--time={_seconds(db)}")
         output = db.kubectl("exec", "-i", "db-0", "--", *command, stdin=_TRANSACTION.format(rows=db.rows))
         database.query(db.endpoint(SOURCE), "CHECKPOINT")
-        _settle(db, CLAIM)
+        if len(databases) > 1:
+            _settle(db, CLAIM)
         note(f"{db.namespace}: {(speed := float(re.findall(_SPEED, output)[0])):.0f} commits a second")
         return speed
 
