@@ -95,6 +95,8 @@ class ReplicaController:
             for name in before.keys() & self._records.keys():
                 if event := describe_move(before[name], self._records[name]):
                     self._note_move(name, event)
+                elif _is_revoked(self._records[name]) and not _is_revoked(before[name]) and name in self._progress:
+                    self._progress[name].errors.pop(COPY, None)  # it would pass for a failure of the promotion
             self._wake()
 
     def _note_move(self, volume: str, event: tuple[str, str, str]) -> None:
@@ -291,6 +293,10 @@ def _main_job(work: Work, facts: Facts, decision: Decision) -> Job | None:
             return Job((decision.action, nodes, decision.proof), work, run)
         case _:
             return None
+
+
+def _is_revoked(record: Record) -> bool:
+    return record.term is not None and record.term.is_revoked
 
 
 def _discarded(group: Group) -> tuple[str | None, ...]:

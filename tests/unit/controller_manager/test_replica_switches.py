@@ -16,7 +16,7 @@ from cluster.data.applications.contents import is_retained
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS
 from cluster.data.leases import node_leases
-from cluster.data.replicas import directories
+from cluster.data.replicas import directories, takeover
 from cluster.machinery.objects import annotations_of, is_ready
 from tests.federations.simulated.data_objects import conditions_with
 from tests.replicas.network import API, LEADER
@@ -231,6 +231,22 @@ def test_a_claim_leaves_a_read_only_disk_and_gets_its_next_replica_elsewhere(tmp
         await wait(cluster, 45)
         assert cluster.hosts[record.replica].processes
         assert cluster.records()[volume].replica not in ("", record.node)
+
+    run(story, tmp_path)
+
+
+def test_a_promotion_does_not_report_the_last_copys_failure_as_its_own(tmp_path, monkeypatch):
+    async def endless(*_):
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(takeover, "_wait_for_leases", endless)
+
+    async def story(cluster):
+        volume, record = await replicated(cluster)
+        cluster.set_power(record.node, on=False)
+        await cluster.until(lambda: cluster.records()[volume].term.is_revoked)
+        await wait(cluster, 2)
+        assert (cluster.reason(), "failed" in message(cluster)) == (Reason.PROMOTING, False)
 
     run(story, tmp_path)
 
