@@ -14,9 +14,10 @@ from cluster.controller_manager.workloads.stand_ins import Replica
 from cluster.data.applications.scheduling.one_node import NodeTrial
 from cluster.data.replicas import decision, promotion, takeover
 from tests.replicas import interleavings
-from tests.replicas.histories import draw, run_history
+from tests.replicas.histories import Step, draw, run_history
 from tests.replicas.interleavings import Bounds, Renewal, Search, _promises
 from tests.replicas.ledger import Violation
+from tests.replicas.worlds import Rule, Shape, World
 
 PROMOTION = Bounds(("healthy", "silent"))
 SWITCH = Bounds(("healthy", "drained"), terms=0, revisions=2)
@@ -92,25 +93,36 @@ def _ignores_stand_ins(pods, replicas_of=replica_set.replicas_of):
     return [Replica(pod, []) for pod in pods] if any(each.stand_ins for each in replicas) else replicas
 
 
+def _ends_with(*events: str, has_front_end: bool = False) -> Callable[[World, list[Step]], bool]:
+    return lambda world, steps: steps[-1].event in events and world.has_front_end >= has_front_end
+
+
 IN_HISTORIES = {
-    "nodeName is ignored": [(NodeTrial, "_as_pending", _without_node_names)],
-    "an idle claim fits everywhere": [
-        (users, "successors_of", _only_present_pods),
-        (Fit, "suits_all", lambda *_: True),
-    ],
-    "only a silent node is lost": [(promotion, "why_lost", _only_silence)],
-    "a stand-in displaces its Pod": [(replica_set, "replicas_of", _ignores_stand_ins)],
-    "front ends stay": [(stateless_pods, "may_leave", lambda *_: False)],
+    "nodeName is ignored": (
+        [(NodeTrial, "_as_pending", _without_node_names)],
+        lambda world, _: world.rule == Rule.NODE_NAME,
+    ),
+    "an idle claim fits everywhere": (
+        [(users, "successors_of", _only_present_pods), (Fit, "suits_all", lambda *_: True)],
+        lambda world, _: world.shape == Shape.CRON_JOB and world.homes != world.names,
+    ),
+    "only a silent node is lost": ([(promotion, "why_lost", _only_silence)], _ends_with("fail_disk")),
+    "a stand-in displaces its Pod": (
+        [(replica_set, "replicas_of", _ignores_stand_ins)],
+        _ends_with("cut_power", has_front_end=True),
+    ),
+    "front ends stay": ([(stateless_pods, "may_leave", lambda *_: False)], _ends_with("cut_power", has_front_end=True)),
 }
-"""The patches of each mistake that the generated histories have to find."""
+"""The patches of each mistake that the generated histories have to find, and the histories that are worth running."""
 
 
 def first_failure(name: str, seeds: Iterable[int]) -> tuple[int, str] | None:
     """Return the first seed whose history breaks a rule with this mistake, and that rule."""
+    patches, is_promising = IN_HISTORIES[name]
     with contextlib.ExitStack() as exits:
-        for patch in IN_HISTORIES[name]:
+        for patch in patches:
             exits.enter_context(mock.patch.object(*patch))
-        for seed in seeds:
+        for seed in (seed for seed in seeds if is_promising(*draw(seed))):
             try:
                 run_history(*draw(seed))
             except Violation as violation:

@@ -15,6 +15,7 @@ from tests.replicas.mistakes import DEEP, IN_HISTORIES, MISTAKES, PROMOTION, fir
 from tests.replicas.worlds import World
 from tests.seeds import seeds
 
+pytestmark = pytest.mark.timeout(900)
 BOUNDS = {"one term": PROMOTION, **DEEP}
 
 
@@ -45,8 +46,9 @@ def test_a_history_notices_a_missing_safeguard(rule, patch, event):
 
 @pytest.mark.parametrize("name", IN_HISTORIES)
 def test_the_generated_histories_find_a_mistake(name):
-    seed, _ = first_failure(name, range(200))
-    run_history(*draw(seed))
+    found = first_failure(name, range(200))
+    assert found
+    run_history(*draw(found[0]))
 
 
 @pytest.mark.parametrize("name", BOUNDS)
