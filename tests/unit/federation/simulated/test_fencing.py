@@ -7,8 +7,10 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.client.rest import ApiClient
+from cluster.clock import utc_now
 from cluster.data.leases import fences, maintenance
 from cluster.data.leases.node import NodeFences
+from cluster.machinery.timestamps import parse_time
 from cluster.shares.turns import Slots
 from federation.api.records.requests import RESTORE_IN
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
@@ -239,7 +241,7 @@ async def test_with_short_timers_the_standby_runs_within_30_seconds(tmp_path, fa
         assert_one_writer(history)
 
 
-@pytest.mark.parametrize(("nodes", "seconds"), [(1, 50), pytest.param(2, 65, marks=long_run)], ids=["alone", "spread"])
+@pytest.mark.parametrize(("nodes", "seconds"), [(1, 40), pytest.param(2, 55, marks=long_run)], ids=["alone", "spread"])
 async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_path, nodes, seconds):
     """Pods on other nodes keep their lease, so it must be revoked."""
     async with quick_application(tmp_path, nodes={"east": nodes}) as history:
@@ -254,10 +256,12 @@ async def test_with_short_timers_a_dead_node_is_noticed_from_its_heartbeats(tmp_
         assert [str(each["status"]) for each in (await history.stack.api.list(DATA_OPERATIONS))["items"]] == []
 
         await east.change_node(east.node_of(), power=False)
-        began = asyncio.get_running_loop().time()
+        cut_at = utc_now()
         await wait_for_failover(history)
 
-        assert 20 < round(asyncio.get_running_loop().time() - began, 3) <= seconds
+        due = parse_time(history.data["restored"]["lastContact"])  # of the first heartbeat that is missing
+        assert (due - cut_at).total_seconds() <= 12, "a kubelet sends one every 10 seconds"
+        assert 20 < (utc_now() - due).total_seconds() <= seconds
         assert "copyTime" in history.data["restored"]
         await asyncio.sleep(2)
         assert_one_writer(history)
