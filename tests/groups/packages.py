@@ -12,7 +12,7 @@ _FEDERATION = "quick-federation federation simulated-federations"
 _LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
 _OPERATIONS = "quick-provisioner quick-histories operator-histories"
-_PROBLEMS = "problems problems-hosts quiet-cluster"
+_PROBLEMS = "problems problems-hosts problems-remedies quiet-cluster"
 _WINDOWS = "maintenance maintenance-window maintenance-window-small packages operator-histories"
 
 _GROUPS = {
