@@ -85,10 +85,12 @@ class Heartbeats:
         self._renewals.pop(key_of(lease), None)
 
     async def run(self) -> None:
-        """Run until cancelled. One of the callers probes for all."""
+        """Run until cancelled. One of the callers probes for all, and a first miss is confirmed without a pause."""
         async with self._running:
             while True:
-                await asyncio.gather(self.probe(), asyncio.sleep(_PROBE_SECONDS))
+                await self.probe()
+                if all(misses >= FAILURE_THRESHOLD for misses in self._misses.values()):
+                    await asyncio.sleep(_PROBE_SECONDS)
 
     async def probe(self) -> None:
         """Connect to each kubelet that may be late, so that the cause is known by the time that its Node is silent."""
