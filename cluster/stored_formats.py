@@ -187,6 +187,7 @@ STANDBY_COPY = Format("the record of a warm standby's copy", (_fields_added,) * 
 MOVE = Format("the record of a move", (_fields_added, _without("journalStage")))
 VOLUME_MOVE = Format("the record of a move of volumes")
 REPLICATED_VOLUME = Format("the record of a replicated volume")
+KEPT_DELETION = Format("the record of a deleted object or volume")
 FEDERATION = Format("a federation's configuration", (_fields_added, _fields_added))
 
 

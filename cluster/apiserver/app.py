@@ -14,6 +14,7 @@ from cluster.api.resources import NODES, PODS, Resource, by_path
 from cluster.apiserver import security, serving_certificate
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
+from cluster.apiserver.admission.kept_deletions import KeptDeletions, KeptDeletionSettings
 from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.admission.pod_ancestors import PodAncestors
 from cluster.apiserver.admission.policies.plugins import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
@@ -147,6 +148,7 @@ class Apiserver:
                 ValidatingAdmissionPolicy(plugin_context, kinds, static.plugins),
                 *self.hooks.plugins,
                 PodAncestors(plugin_context, kinds),
+                *(() if profile.only_stores else (KeptDeletionSettings(plugin_context), KeptDeletions(plugin_context))),
             ],
             more=more_plugins,
             configurations=configurations,

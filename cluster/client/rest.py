@@ -221,10 +221,17 @@ async def get_or_none(client: ApiClient, resource: Resource, name: str, namespac
         return None
 
 
-async def delete_by_uid(client: ApiClient, resource: Resource, obj: Object, **options: Any) -> Object:
-    """Delete the object, but no later one with its name. `options` are DeleteOptions. Raises ApiError."""
+async def delete_by_uid(
+    client: ApiClient, resource: Resource, obj: Object, *, is_unchanged: bool = False, **options: Any
+) -> Object:
+    """
+    Delete the object, but no later one with its name. `options` are DeleteOptions. Raises ApiError.
+
+    With `is_unchanged`, it must also still have the same version.
+    """
     namespace, name = key_of(obj)
-    options["preconditions"] = {"uid": obj["metadata"]["uid"]}
+    fields = ("uid", "resourceVersion") if is_unchanged else ("uid",)
+    options["preconditions"] = {field: obj["metadata"][field] for field in fields}
     return await client.delete(resource, name, namespace=namespace, options=options)
 
 

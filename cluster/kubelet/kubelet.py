@@ -220,6 +220,7 @@ class Kubelet:
                 ("QoS cgroups", self._qos.run),
                 ("deleted volumes", self.local_volumes.run),
                 ("volume inventory", self.local_volumes.keep_inventory),
+                ("kept volumes", self.local_volumes.keep_room),
                 ("Btrfs volumes", self.local_volumes.btrfs.run),
                 ("volume sizes", self._volume_watch.run),
                 ("usage of CSI volumes", self._full_claims.run),
@@ -439,7 +440,8 @@ class Kubelet:
         await self.node.images.prune()
 
     async def _free_all_images(self) -> None:
-        """Remove all unused images. Raises ContainerRuntimeError."""
+        """Remove all unused images, and the kept volumes that are in the way. Raises ContainerRuntimeError."""
+        await self.local_volumes.make_room()
         await self._images.remove_unused(self._used_images())
 
     def _used_images(self) -> set[str]:

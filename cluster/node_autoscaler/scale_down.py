@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from cluster.api.storage.local_volumes import affinity_for
-from cluster.machinery.objects import labels_of
+from cluster.api.storage.local_volumes import HAS_KEPT_FILES, affinity_for
+from cluster.machinery.objects import annotations_of, labels_of
 from cluster.node_autoscaler.model import Cause, Member, Notice, Pool
 from cluster.node_autoscaler.pods import belongs_to_node, eviction_obstacle, needs_place
 from cluster.node_autoscaler.simulation import Simulation
@@ -111,6 +111,8 @@ class ScaleDown:
         situation = self._situation
         if autoscaler_annotation(situation.nodes[candidate.member.name], "scale-down-disabled") == "true":
             return "it is annotated with scale-down-disabled"
+        if HAS_KEPT_FILES in annotations_of(situation.nodes[candidate.member.name]):
+            return "it has the files of a deletion that can be undone"
         for pod in candidate.pods:
             if obstacle := eviction_obstacle(pod, self._budgets[pod.key.namespace], situation.now):
                 return f"Pod {pod.key} {obstacle}"

@@ -10,6 +10,7 @@ from cluster.api.resources import SECRETS
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import monotonic, utc_now
 from cluster.data.applications.selection import list_all
+from cluster.data.deletions.entries import object_names
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, Invalid, NotFound
 from cluster.machinery.timestamps import format_micro_time, format_time, parse_time
@@ -61,7 +62,7 @@ def summary_of(deletion: Deletion) -> Object:
         "time": format_time(parse_time(deletion.main.time)),
         "expires": format_time(deletion.expires),
         "schedules": [application.schedule for application in deletion.applications],
-        "objects": sorted({f"{entry.kind.lower()}/{entry.name}" for entry in deletion.entries}),
+        "objects": object_names(deletion.entries),
         "progress": progress,
     }
 

@@ -10,6 +10,7 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_if_served
 from cluster.data.backups.restore import was_set_aside_by
+from cluster.data.deletions.volumes import KEPT_FOR, RECLAIM_POLICY, STAYS, release_patch
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.records.operation import Operation, Type, operation_of
@@ -21,8 +22,6 @@ from federation.applications.state.reading import read_states
 from federation.errors import FederateError, UnreachableError, WrongInputError
 from federation.host.kinds import find_kind, served
 from federation.membership.fleet import Fleet
-from federation.membership.retention.kept_objects import KEPT_FOR
-from federation.membership.retention.kept_volumes import RECLAIM_POLICY, STAYS, release_patch
 from federation.membership.retention.marks import CLAIM, MANAGED, REASON, RETAINABLE_KINDS, RETAINED, SINCE, is_retained
 from federation.membership.retention.unmerged import is_unmerged, why_unmerged
 from federation.migration.promote import Refused

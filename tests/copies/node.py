@@ -40,7 +40,7 @@ async def main(root, port, *freezers):
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", int(port)).start()
     print("ready", flush=True)
-    await asyncio.gather(directories.run(), directories.btrfs.run(), watch.run())
+    await asyncio.gather(directories.run(), directories.keep_room(), directories.btrfs.run(), watch.run())
 
 
 if __name__ == "__main__":

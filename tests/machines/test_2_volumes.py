@@ -62,7 +62,7 @@ def test_container_is_visible_with_its_user_and_to_ctr(database: Operator) -> No
     on_host(database, number, "test -S $(sed -n 's|^runtime-endpoint: unix://||p' /etc/crictl.yaml)")
 
 
-def test_data_is_deleted_with_its_claim(database: Operator) -> None:
+def test_the_volume_is_deleted_with_its_claim(database: Operator) -> None:
     volume = database.get("pvc", "data-database-0")["spec"]["volumeName"]
 
     database.kubectl("delete", "statefulset/database", "pvc/data-database-0")

@@ -11,6 +11,7 @@ from pathlib import Path
 from unittest import mock
 
 from cluster.api.resources import NODES
+from cluster.apiserver.metrics_api import scraper
 from cluster.client.rest import ApiClient
 from cluster.kubelet.runtime.interface import ContainerState
 from cluster.notifications.listing import read_problems
@@ -21,6 +22,7 @@ from cluster.settings import CONTROL_PLANE_LABEL
 from cluster.single_process import control_plane
 from tests.federations.simulated.stack import _store_takes_no_time, _without_certificate_dates, _without_tls, own_task
 from tests.kubectl import KUBECTL
+from tests.outages.disks import Disks
 from tests.outages.nodes import ScriptedRuntime, run_kubelet
 
 WORKERS = ("worker-1", "worker-2", "worker-3")
@@ -28,8 +30,11 @@ SAMPLE_SECONDS = 3
 
 
 class Cluster:
-    def __init__(self, client: ApiClient, kubeconfig: Path, folder: Path, tasks: asyncio.TaskGroup) -> None:
-        self.client, self._kubeconfig, self._folder, self._tasks = client, kubeconfig, folder, tasks
+    def __init__(
+        self, client: ApiClient, kubeconfig: Path, folder: Path, tasks: asyncio.TaskGroup, disks: Disks | None
+    ) -> None:
+        self.client, self._kubeconfig, self.folder, self._tasks = client, kubeconfig, folder, tasks
+        self.disks = disks
         self.overrides: dict[str, str] = {}
         self._databases: dict[str, float] = {}
         self._runtimes: dict[str, ScriptedRuntime] = {}
@@ -56,13 +61,13 @@ class Cluster:
         runtime = self._runtimes.setdefault(name, ScriptedRuntime(overrides=self.overrides, databases=self._databases))
         for run in [run for run in runtime.containers.values() if run.state is ContainerState.RUNNING]:
             runtime.end(run.id, 255, "Unknown")
-        self.start(name, run_kubelet(name, self.client, runtime, self._folder / name))
+        self.start(name, run_kubelet(name, self.client, runtime, self.folder / name, self.disks))
 
     async def run_command(self, command: str) -> None:
         """Run a command line as an operator would. It takes no virtual time."""
         self.note(f"$ {command}")
         path = f"{Path(KUBECTL).parent}:{os.environ['PATH']}"
-        env = {"PATH": path, "KUBECONFIG": str(self._kubeconfig), "HOME": str(self._folder)}
+        env = {"PATH": path, "KUBECONFIG": str(self._kubeconfig), "HOME": str(self.folder)}
         done = await asyncio.to_thread(
             subprocess.run, ["bash", "-c", command], env=env, capture_output=True, text=True, timeout=120
         )
@@ -99,12 +104,13 @@ def _line(problem: Problem) -> str:
 
 
 @contextlib.asynccontextmanager
-async def running_cluster(folder: Path) -> AsyncIterator[Cluster]:
+async def running_cluster(folder: Path, disks: Disks | None = None) -> AsyncIterator[Cluster]:
     """Yield a cluster with three workers, and a master whose taint is in each message of the scheduler."""
     tls_ports: set[int] = set()
     ticks = itertools.count()  # the names of Events have the time, and must differ
     runtime_clock = mock.patch.multiple(time, time_ns=lambda: int(time.time() * 1e9) + next(ticks))
-    with _store_takes_no_time(), _without_tls(tls_ports), _without_certificate_dates(), runtime_clock:
+    no_metrics = mock.patch.object(scraper, "has_kubelet", return_value=False)  # these nodes have no server
+    with _store_takes_no_time(), _without_tls(tls_ports), _without_certificate_dates(), runtime_clock, no_metrics:
         await asyncio.sleep(1)  # informers take the time 0 for "never"
         settings = control_plane.Settings(secure_port=0, scheduler=False)
         async with (
@@ -112,7 +118,7 @@ async def running_cluster(folder: Path) -> AsyncIterator[Cluster]:
             ApiClient.from_kubeconfig(plane.kubeconfig) as client,
             asyncio.TaskGroup() as tasks,
         ):
-            cluster = Cluster(client, plane.kubeconfig, folder, tasks)
+            cluster = Cluster(client, plane.kubeconfig, folder, tasks, disks)
             cluster.start_scheduler()
             for name in ("master", *WORKERS):
                 cluster.boot(name)

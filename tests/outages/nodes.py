@@ -17,6 +17,7 @@ from cluster.kubelet.runtime.interface import ContainerRuntimeError, ContainerSt
 from cluster.kubelet.volumes.volume import Volume, VolumeError
 from cluster.settings import HOLLOW_RUNTIME
 from tests.fakes.fake_runtime import FakeRuntime
+from tests.outages.disks import Disks
 
 CPUS = 8
 _MACHINE = MachineFacts(CPUS, 2**35, 2**38, addresses=("127.0.0.1",))
@@ -115,7 +116,9 @@ class UnmountedVolumes:
         """The folder is temporary."""
 
 
-async def run_kubelet(name: str, client: ApiClient, runtime: ScriptedRuntime, folder: Path, **settings: object) -> None:
+async def run_kubelet(
+    name: str, client: ApiClient, runtime: ScriptedRuntime, folder: Path, disks: Disks | None = None, **settings: object
+) -> None:
     """Run the parts of a kubelet that touch nothing outside `folder`, until cancelled."""
     paths = {each: str(folder / each) for each in ("root_dir", "log_dir", "local_volumes_dir")}
     (folder / "root_dir").mkdir(parents=True, exist_ok=True)
@@ -128,4 +131,6 @@ async def run_kubelet(name: str, client: ApiClient, runtime: ScriptedRuntime, fo
         for part in (kubelet.registration, kubelet.watch, kubelet.node.statuses, kubelet._recorder, kubelet._services):
             kubelet._tasks.create_task(part.run())
         kubelet._tasks.create_task(kubelet._watch_pods(kubelet._pods, kubelet._services))
+        if disks is not None:
+            kubelet._tasks.create_task(disks.run(name, kubelet))
         await runtime.end_scripted_containers()

@@ -28,6 +28,7 @@ import yaml
 from cluster import stored_formats
 from cluster.api.storage.replicas import Record as ReplicaRecord
 from cluster.data.backups import catalog
+from cluster.data.deletions import records as deletions
 from cluster.data.standbys.record import StandbyCopy
 from cluster.kubelet.images.pull_records import PullRecords
 from cluster.kubelet.images.verification import PulledImage
@@ -122,6 +123,9 @@ def current_fields() -> Fields:
         example(StandbyCopy).encode()
         example(VolumeMove).encode()
         example(ReplicaRecord).encode()
+        deletions.entry_secret(example(deletions.KeptObject), {})
+        volume = {"metadata": {"name": ANY}, "spec": {"claimRef": {"namespace": ANY, "uid": ANY}}}
+        deletions.volume_secret(deletions.kept_volume(volume, ANY, example(dt.datetime)))
         records += _records_without_header(home)
         records.append((stored_formats.TEMPLATES, {"variables": _variables_of_templates()}))
     fields: dict[str, set[str]] = {}

@@ -227,6 +227,33 @@ JOURNAL:
   - .before str
   - .kind str
   - .name str
+KEPT_DELETION:
+  format: 1
+  fields:
+  - .apiVersion str
+  - .claimUid str
+  - .isEstablished bool
+  - .kind str
+  - .name str
+  - .namespace str
+  - .namespaceUid str
+  - .node str
+  - .plural str
+  - .release str
+  - .role Other|Data|Password|Protection
+  - .seconds int
+  - .size int
+  - .templates[] str
+  - .time str
+  - .uid str
+  - .user str
+  - .volume str
+  - .volume.apiVersion str
+  - .volume.kind str
+  - .volume.metadata.name str
+  - .volume.spec.claimRef.namespace str
+  - .volume.spec.claimRef.uid str
+  - .withNamespace bool
 LEDGER:
   format: 1
   fields:

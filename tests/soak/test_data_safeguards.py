@@ -9,13 +9,13 @@ from unittest import mock
 import pytest
 from msgspec.structs import replace
 
+from cluster.data.deletions.volumes import Rebound
 from cluster.data.leases.lease import Lease
 from cluster.problems import Problem
 from federation.api.records.placed_data import PlacedData
 from federation.applications.decisions.gate import Replacement
 from federation.applications.decisions.situation import Inspection
 from federation.applications.fencing.application import fence_for
-from federation.applications.members.volumes import Rebound
 from federation.applications.operations.losses import loss_of
 from tests.federations.simulated.data_sites import current_place
 from tests.federations.simulated.generator.histories import History

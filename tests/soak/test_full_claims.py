@@ -127,5 +127,6 @@ def test_database_does_not_suffer_from_claims_that_write_without_limit(cluster):
     assert disk_used(cluster) > before + 1000 * MIB
     cluster.kubectl("delete", "--raw", f"{PROXY}/hanse/volumes/{volume}/copies/n0")
     cluster.kubectl("delete", "pod,pvc", *WRITERS)
+    assert cluster.provision("backup", "delete", NAME, "--namespace=default", "--deletion=last", "--yes").code == 0
     eventually(lambda: disk_used(cluster) < before + 330 * MIB, "the host has the space back", 180)
     eventually(lambda: " on node " not in cluster.provision("status", NAME).out, "the status names no claim", 120)

@@ -168,6 +168,7 @@ def test_a_claim_is_converted_and_leaves_nothing_when_it_is_deleted(cluster):
     assert db.missing(commits) == []
     volume = db.claim["spec"]["volumeName"]
     cluster.site.kubectl("delete", "namespace", db.namespace)
+    cluster.site.provision("backup", "delete", cluster.site.name, "-n", db.namespace, "--deletion=last", "--yes")
 
     def is_gone():
         stored = cluster.get("configmap", replicas.NAME, "-n", replicas.NAMESPACE)

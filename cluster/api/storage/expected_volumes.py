@@ -22,6 +22,8 @@ class ExpectedVolume(msgspec.Struct, frozen=True, omit_defaults=True):
     """NAMESPACE/NAME."""
     host: str = ""
     """The other node."""
+    deleted: str = ""
+    """When its claim was deleted, if it is only kept so that this can be undone."""
 
 
 ExpectedVolumes = dict[str, ExpectedVolume]

@@ -12,6 +12,8 @@ BACKING = "backing"
 """The StorageClass parameter whose value is a `Backing`."""
 MOUNT_COPY = f"{LOCAL_PROVISIONER}/mount-copy"
 """Annotation of a Pod, CLAIM,CLAIM/COPY: it gets this instant copy of these claims, read-only, instead of the files."""
+HAS_KEPT_FILES = f"{LOCAL_PROVISIONER}/has-kept-files"
+"""Annotation of a Node with the files of a deleted claim that a user may miss. The autoscaler leaves it."""
 
 
 class Backing(StrEnum):

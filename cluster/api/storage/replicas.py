@@ -20,6 +20,8 @@ from cluster.shell_quoting import shell_command
 
 NAMESPACE, NAME = "kube-system", "hanse-replicas"
 """The ConfigMap with a record for each volume. One write changes the records of all claims that share a Pod."""
+COPY_PREFIX = "replica-"
+"""The names of the copies that are sent to replicas begin with this."""
 PARAMETER = "replicated"
 """The StorageClass parameter that, set to "true", gives each volume a replica."""
 REPLICATED = f"{LOCAL_PROVISIONER}/replicated"

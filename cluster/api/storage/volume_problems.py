@@ -30,6 +30,7 @@ class Reason(StrEnum):
     VOLUME_FILLING_UP = "VolumeFillingUp"
     IMAGE_FILLING_UP = "VolumeImageFillingUp"
     DISK_FILLING_UP = "VolumeDiskFillingUp"
+    KEPT_FILES_DELETED = "KeptFilesDeleted"
     VOLUME_UNKNOWN = "VolumeUnknown"
 
 
@@ -52,6 +53,8 @@ _REMEDIES: dict[str, str] = {
     Reason.IMAGE_FILLING_UP: "Enlarge the disk, move a claim to another node, or delete VolumeSnapshots that you do "
     "not need.",
     Reason.DISK_FILLING_UP: "Enlarge the disk, or move a claim to another node with `provision nodes move-volume`.",
+    Reason.KEPT_FILES_DELETED: "`provision backup list` shows whose files are gone. Make those deletions final with "
+    "`provision backup delete`. To keep more, enlarge the disk.",
     Reason.VOLUME_UNKNOWN: "Look at its files. To use them, unless they are a replica, create a PersistentVolume "
     "of type local with their path. Hanse never deletes them by itself.",
 }

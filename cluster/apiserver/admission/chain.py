@@ -95,6 +95,8 @@ _EXTRA_PLUGIN_ORDER = (
     "PodAncestors",
     "ValidatingAdmissionPolicy",
     "ValidatingAdmissionWebhook",
+    "KeptDeletionSettings",
+    "KeptDeletions",
 )
 """The order of `extra` plugins."""
 

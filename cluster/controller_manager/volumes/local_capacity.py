@@ -17,6 +17,7 @@ from cluster.api.storage.snapshots import CONTENTS
 from cluster.api.storage.volume_problems import problems_of
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
+from cluster.controller_manager.volumes.kept_deletions import kept_informer
 from cluster.controller_manager.volumes.local_expectation import directory_of, expected_on, expected_snapshots
 from cluster.controller_manager.volumes.local_volumes import (
     DiskCapacity,
@@ -28,6 +29,7 @@ from cluster.controller_manager.volumes.local_volumes import (
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.controller_manager.volumes.replica_records import RECORDS_KEY, readable_records, records_informer
 from cluster.data.applications.contents import is_marked_lost, is_retained
+from cluster.data.deletions.records import volume_in
 from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
@@ -112,6 +114,9 @@ class LocalCapacity:
         self._volumes.add_handler(self._volume_changed, self._volume_updated, self._volume_changed)
         self._records = records_informer(context)
         self._records.add_handler(None, self._records_changed)
+        self._kept = kept_informer(context)
+        self._kept.add_index(_BY_HOME, lambda each: [host_of_volume(kept.volume)] if (kept := volume_in(each)) else [])
+        self._kept.add_handler(self._kept_changed, None, self._kept_changed)
         self._claims.add_handler(None, self._claim_changed)
         self._classes.add_handler(self._class_changed, None, self._class_changed)
         self._capacities.add_handler(on_delete=lambda obj: self.controller.queue.add(Key("", _node_of(obj))))
@@ -135,6 +140,10 @@ class LocalCapacity:
         for node in before.keys() | after.keys():
             if before.get(node) != after.get(node):
                 self.controller.queue.add_after(Key("", node), SETTLE)
+
+    def _kept_changed(self, secret: Object) -> None:
+        if kept := volume_in(secret):
+            self._volume_changed(kept.volume)
 
     def _volume_updated(self, old: Object, new: Object) -> None:
         if (old["spec"], old.get("status")) != (new["spec"], new.get("status")):
@@ -182,7 +191,8 @@ class LocalCapacity:
         contents = await self._contents() if any(each.startswith("snap-") for each in on_disk) else []
         others = [volume for each in on_disk for volume in self._volumes.by_index(_BY_DIRECTORY, each)]
         replicas = _replicas_in(self._records.get(RECORDS_KEY)).get(name, ())
-        expected = expected_on(host, self._volumes.by_index(_BY_HOME, host), others, self._claims.get, replicas)
+        kept = filter(None, map(volume_in, self._kept.by_index(_BY_HOME, host)))
+        expected = expected_on(host, self._volumes.by_index(_BY_HOME, host), others, self._claims.get, replicas, kept)
         expected |= expected_snapshots(contents, on_disk)
         disk = await self._disks.expect(name, expected)
         return disk, not disk.volumes.keys() <= expected.keys()

@@ -4,6 +4,7 @@ import asyncio
 
 from cluster.client.controller import Controller
 from cluster.controller_manager.context import Context
+from cluster.controller_manager.volumes.kept_deletions import KeptDeletions
 from cluster.controller_manager.volumes.local_capacity import LocalCapacity
 from cluster.controller_manager.volumes.local_class import ensure_local_class
 from cluster.controller_manager.volumes.local_problems import LocalProblems
@@ -17,7 +18,7 @@ class LocalVolumeController:
         self._start = Controller("local-volumes-start", self._ensure, workers=1)
         self._start.queue.add(Key("", "local"))
         self._provisioner, self._capacity = LocalProvisioner(context), LocalCapacity(context)
-        self._problems = LocalProblems(context)
+        self._problems, self._deletions = LocalProblems(context), KeptDeletions(context)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -25,6 +26,7 @@ class LocalVolumeController:
             tasks.create_task(self._provisioner.run())
             tasks.create_task(self._capacity.run())
             tasks.create_task(self._problems.controller.run())
+            tasks.create_task(self._deletions.run())
 
     async def _ensure(self, _: Key) -> None:
         await ensure_local_class(self._client)

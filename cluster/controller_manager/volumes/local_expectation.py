@@ -6,6 +6,7 @@ from cluster.api.storage.claims import is_bound_to
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolume, ExpectedVolumes
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.data.applications.contents import is_marked_lost, is_retained
+from cluster.data.deletions.records import KeptVolume
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, name_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 
@@ -23,6 +24,7 @@ def expected_on(
     others: Iterable[Object],
     claim_of: Callable[[Key], Object | None],
     replicas: Iterable[str],
+    kept: Iterable[KeptVolume] = (),
 ) -> ExpectedVolumes:
     """
     Return the expectation for a host.
@@ -31,6 +33,7 @@ def expected_on(
         own: The volumes whose files are on this host.
         others: All volumes that use a directory that it has.
         replicas: The names of the replicated volumes of which it may have a directory.
+        kept: The volumes of deleted claims on this host.
     """
     expected: ExpectedVolumes = {}
     for volume in others:
@@ -38,7 +41,9 @@ def expected_on(
             expected[directory_of(volume)] = ExpectedVolume(Expect.OPTIONAL)
         else:
             expected.setdefault(directory_of(volume), ExpectedVolume(Expect.ELSEWHERE, host=home))
+    unused = [each for each in sorted(kept, key=lambda each: each.time) if each.name not in expected]
     expected |= dict.fromkeys(replicas, ExpectedVolume(Expect.OPTIONAL))
+    expected |= {each.name: ExpectedVolume(Expect.OPTIONAL, deleted=each.time) for each in unused}
     return expected | {name_of(volume): _own(volume, claim_of) for volume in own}
 
 

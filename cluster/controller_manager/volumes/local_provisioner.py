@@ -1,10 +1,12 @@
 """
 Provision, expand and delete volumes of the class `local` on the Node that the scheduler selected.
 
-The directory is created before the PersistentVolume, and deleted before it. Every step is idempotent.
+The directory is created before the PersistentVolume, and deleted before it, unless the deletion of its claim can be
+undone. Every step is idempotent.
 """
 
 import asyncio
+import contextlib
 from http import HTTPStatus
 
 from cluster.api import resources
@@ -22,7 +24,7 @@ from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_PROVISIONER, STORAGE_
 from cluster.api.storage.local_volumes import Backing, backing_at, host_of_volume, is_local, requested_backing
 from cluster.api.storage.replicas import survival_of
 from cluster.client.controller import Controller, Requeue
-from cluster.client.rest import delete_by_uid
+from cluster.client.rest import delete_by_uid, get_or_none
 from cluster.clock import utc_now
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.volumes import metrics
@@ -41,8 +43,12 @@ from cluster.controller_manager.volumes.local_volumes import (
     volume_name,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
+from cluster.controller_manager.volumes.replica_records import RECORDS_KEY, readable_records, records_informer
 from cluster.data.applications.conversion import REPLACED_CLASS
-from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready, key_of
+from cluster.data.deletions import records
+from cluster.data.deletions.entries import secret_name
+from cluster.machinery.names import dns_label
+from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready, key_of, name_of
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
@@ -69,6 +75,7 @@ class LocalProvisioner:
         self._volumes = context.informers.of(VOLUMES)
         self._volumes.add_index(_BY_HOME, lambda volume: [host_of_volume(volume)] if is_local(volume) else [])
         self._classes = context.informers.of(STORAGE_CLASSES)
+        self._replicas = records_informer(context)
         self._sources = LocalSources(context.client, self._claims, self._volumes)
         self._nodes = context.informers.of(resources.NODES)
         self._nodes.add_index(_BY_HOST, lambda node: [hostname_of(node)])
@@ -265,7 +272,11 @@ class LocalProvisioner:
         unwanted = phase in ("Released", "Failed") and deletes
         if phase == "Bound" or not (unwanted or is_being_deleted(volume)):
             return self._report_missing_node(volume) if phase == "Bound" and node is None else None
-        if node is None or not deletes:
+        if deletes and await self._is_kept(volume):
+            if not self._has_final_files(volume, node):
+                return Requeue(RECHECK_INTERVAL if node and not is_ready(node) else COPY_POLL_INTERVAL)
+            await self._keep_files(volume, node)
+        elif node is None or not deletes:
             detail = (
                 f"{host_of_volume(volume)}, which is no longer in the cluster"
                 if node is None
@@ -288,11 +299,31 @@ class LocalProvisioner:
         await self._delete_volume(volume)
         return None
 
+    async def _is_kept(self, volume: Object) -> bool:
+        """Return whether the deletion of the volume's claim can be undone. The cache may lack its entry."""
+        if not (uid := (volume["spec"].get("claimRef") or {}).get("uid")) or dns_label(uid):
+            return False
+        secret = await get_or_none(self._client, resources.SECRETS, secret_name(uid), records.NAMESPACE)
+        return secret is not None and ((entry := records.entry_of(secret)) is None or entry.keeps_files)
+
+    def _has_final_files(self, volume: Object, node: Object | None) -> bool:
+        """A replica lasts as long as the PersistentVolume, so that stays while its node is down or is being changed."""
+        record = readable_records(self._replicas.get(RECORDS_KEY)).get(name_of(volume))
+        if node is None:
+            return True
+        return (is_ready(node) or not has_kubelet(node)) and (record is None or record.node == name_of(node))
+
+    async def _keep_files(self, volume: Object, node: Object | None) -> None:
+        holder = "" if node and not has_kubelet(node) else name_of(node) if node else host_of_volume(volume)
+        secret = records.volume_secret(records.kept_volume(volume, holder, utc_now()))
+        with contextlib.suppress(AlreadyExists):  # it was created before a restart
+            await self._client.create(resources.SECRETS, secret)
+
     async def _delete_volume(self, volume: Object) -> None:
-        """Delete the PersistentVolume and remove this controller's finalizer."""
+        """Delete the PersistentVolume unless an undo has changed it, and remove this controller's finalizer."""
         try:
             if not is_being_deleted(volume):
-                volume = await delete_by_uid(self._client, VOLUMES, volume)
+                volume = await delete_by_uid(self._client, VOLUMES, volume, is_unchanged=True)
             finalizers = volume["metadata"].get("finalizers") or ()
             if FINALIZER in finalizers:
                 changed = copy_object(volume)

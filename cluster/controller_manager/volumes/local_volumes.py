@@ -202,6 +202,10 @@ class NodeDisks:
     async def remove(self, node: str, volume: str) -> None:
         await self._request("DELETE", node, volume)
 
+    async def remove_kept(self, node: str, volume: str, deleted: str) -> None:
+        """Delete the files of a deleted claim, unless they were used after the time of that deletion."""
+        await self._request("DELETE", node, volume, {"deleted": deleted})
+
     async def expect(self, node: str, volumes: ExpectedVolumes) -> DiskCapacity:
         """Tell a kubelet which volumes it should have."""
         return _capacity(node, await self._request("PUT", node, body=msgspec.json.encode(volumes)))

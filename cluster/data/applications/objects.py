@@ -50,12 +50,18 @@ def in_creation_order(objects: Iterable[Object]) -> list[Object]:
 
 
 def cleaned(
-    obj: Object, namespace: str, storage_classes: Mapping[str, str] | None = None, *, keeps_addresses: bool = False
+    obj: Object,
+    namespace: str,
+    storage_classes: Mapping[str, str] | None = None,
+    *,
+    keeps_addresses: bool = False,
+    in_place: bool = False,
 ) -> Object:
     """
     Return a copy to create in `namespace`, without what its cluster assigned to it and without owners.
 
     Under another name, the namespace may be beside the original, which has the Service's addresses and ports.
+    A copy `in_place` of a deleted original also has those that the cluster had chosen.
     """
     copy = copy_object(obj)
     if is_finished_job(obj):
@@ -64,7 +70,7 @@ def cleaned(
         copy = merge_patch.apply(copy, start_patch(obj))
     source = obj["metadata"].get("namespace") or annotations_of(obj).get(HELM_NAMESPACE, "")
     taken = (*ADDRESSES, NODE_PORT) if source != namespace else () if keeps_addresses else ADDRESSES
-    drop_fields(copy, Way.COPY, dropped=taken)
+    drop_fields(copy, Way.COPY, dropped=taken, kept=(*ADDRESSES, NODE_PORT) if in_place else ())
     metadata = copy["metadata"]
     if metadata.pop("namespace", "") and namespace:
         metadata["namespace"] = namespace

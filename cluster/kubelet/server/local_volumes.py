@@ -9,7 +9,7 @@
                                              existing=yes only expands a volume, and fails if that is missing
                                              from=NAME copies another volume: {"path": null} until that finishes,
                                              409 while a pod uses the source, unless live=yes
-    DELETE /hanse/volumes/pvc-UID
+    DELETE /hanse/volumes/pvc-UID            deleted=TIME keeps a volume that was used after that deletion
     PUT    /hanse/replicas/pvc-UID?bytes=N   create a replica of another node's volume, or reserve more space for it
     DELETE /hanse/replicas/pvc-UID           412 if the directory is not a replica
     PUT    /hanse/retained/pvc-UID           create this volume without a reservation, when it is requested
@@ -74,7 +74,7 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
                 raise web.HTTPInsufficientStorage(text=f"{rejection}\n") from rejection
             return _json(await _describe(directories, path, as_image=as_image))
         case "DELETE":
-            await directories.delete(parts[1])
+            await directories.delete(parts[1], deleted=query_of(request).get("deleted", ""))
             return _json({})
         case _:
             raise web.HTTPMethodNotAllowed(request.method, ["PUT", "DELETE"])

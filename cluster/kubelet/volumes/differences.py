@@ -31,6 +31,8 @@ class Survey:
     """The same for the volumes in the Btrfs image."""
     replicas: frozenset[str] = frozenset()
     """The directories that have only copies of another node's volume."""
+    removed: frozenset[str] = frozenset()
+    """The volumes that this node has deleted."""
 
 
 def disk_fault(survey: Survey, expected: ExpectedVolumes) -> VolumeProblem | None:
@@ -61,7 +63,14 @@ def differences(survey: Survey, expected: ExpectedVolumes, as_of: float) -> list
     elif survey.unmounted:
         cause = f"the volumes would be hidden if the disk that the host has for {survey.unmounted} were mounted"
         absent.append(VolumeProblem(Reason.VOLUME_HIDDEN, cause))
-    return [*absent, *(_unknown(survey, expected, as_of) if as_of else ())]
+    return [*absent, *_given_up(survey, expected), *(_unknown(survey, expected, as_of) if as_of else ())]
+
+
+def _given_up(survey: Survey, expected: ExpectedVolumes) -> Iterator[VolumeProblem]:
+    kept = {name for name, volume in expected.items() if volume.deleted}
+    if gone := (kept & survey.removed) - survey.present.keys():
+        cause = f"it has deleted the kept files of {pluralize(len(gone), 'deleted claim')} early, to make room"
+        yield VolumeProblem(Reason.KEPT_FILES_DELETED, cause)
 
 
 def _absent(survey: Survey, expected: ExpectedVolumes) -> Iterator[VolumeProblem]:

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from cluster.api.storage.classes import LOCAL_IMAGE, LOCAL_REMOVED, LOCAL_SUBVOLUME
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolumes
 from cluster.api.storage.local_volumes import Role
+from cluster.api.storage.replicas import COPY_PREFIX
 from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.btrfs import subvolumes
@@ -27,9 +28,10 @@ from cluster.kubelet.volumes.btrfs.taking import Freezers
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
 from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.inventory import Inventory
+from cluster.kubelet.volumes.kept_volumes import KeptVolumes
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked, reserved_bytes
 from cluster.kubelet.volumes.local_images import grow_image, make_image
-from cluster.kubelet.volumes.local_usage import RETAINED, LocalUsage
+from cluster.kubelet.volumes.local_usage import KEPT, RETAINED, LocalUsage, in_units
 from cluster.kubelet.volumes.mounts import kernel_lacks
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse, VolumeError
@@ -46,6 +48,9 @@ CHECK_SECONDS = 10.0
 BTRFS_RETRY_SECONDS = 600.0
 """How long the node offers no Btrfs volumes after it could not create their image."""
 _REMOVED_NAMES = 2000
+_FREEING_SECONDS = 30.0
+_FREE_INODES = 7
+"""The percentage of inodes below which kept volumes give way. Pods are evicted below 5."""
 
 
 class NoSpace(Exception):
@@ -79,6 +84,9 @@ class LocalDirectories:
         self.btrfs = BtrfsVolumes(self.usage, is_used, freezers, self._lock, lambda: self._read_capacity().available)
         self._store, self._pool = self.btrfs.store, self.btrfs.store.pool
         self.inventory = Inventory(root, self._store, inventory_file)
+        self._kept, self.btrfs.make_room = KeptVolumes(self.usage), self._make_room
+        self._freeing = (0.0, 0)
+        """Until when Btrfs may need to free the space of the kept volumes that gave way, and their bytes."""
         self._btrfs_failure = (0.0, "")
         """Until when no Btrfs volume is offered, and why."""
         self._copies: dict[str, asyncio.Task[None]] = {}
@@ -195,17 +203,26 @@ class LocalDirectories:
             await run_uninterrupted(asyncio.to_thread(self._store.add_volume, name, work))
         await run_uninterrupted(asyncio.to_thread(self._link, name))
 
-    async def delete(self, name: str, *, only_replica: bool = False) -> None:
-        """Delete a volume if it exists. Raises HasFiles, VolumeError or OSError."""
+    async def delete(self, name: str, *, only_replica: bool = False, deleted: str = "") -> None:
+        """
+        Delete a volume if it exists. Raises HasFiles, VolumeError or OSError.
+
+        With the time at which its claim was `deleted`, it stays if it was used afterwards.
+        """
         async with self._lock:
             if fault := await asyncio.to_thread(self.inventory.check):  # its files would return with the disk
                 raise VolumeError(fault)
+            has_outlived = await asyncio.to_thread(self._kept.has_outlived, name, deleted)
+            if deleted and has_outlived:
+                log.warning("volume %s is not deleted, because its deletion was undone", name)
+                return
             if only_replica and await asyncio.to_thread(self._has_own_files, name):
                 raise HasFiles(f"volume {name} is not a replica")
             if (task := self._copies.pop(name, None)) is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
             await asyncio.to_thread(self._move_aside, name)
+            await asyncio.to_thread(self.inventory.forget, name)
         self._has_deleted.set()
         self.btrfs.changed.set()
 
@@ -228,6 +245,24 @@ class LocalDirectories:
                     await run_uninterrupted(asyncio.to_thread(self._reserve_for_pods))
             await asyncio.sleep(CHECK_SECONDS)
 
+    async def make_room(self) -> None:
+        """Delete the oldest kept volumes if the disk or the Btrfs volumes lack room."""
+        try:
+            async with self._lock:
+                await run_uninterrupted(asyncio.to_thread(self._make_room))
+        except (VolumeError, OSError) as error:
+            log.warning("cannot delete kept volumes to make room, will retry: %s", error)
+
+    async def keep_room(self) -> None:
+        """Let kept volumes give way until cancelled. Only the disk is looked at often, which costs one system call."""
+        while True:
+            await self.make_room()
+            has_kept = await asyncio.to_thread(self._has_kept)
+            for _ in range(int(CHECK_SECONDS)):
+                await asyncio.sleep(1)
+                if has_kept and await asyncio.to_thread(self._is_disk_short):
+                    break
+
     async def run(self) -> None:
         """Remove deleted volumes in the background until cancelled."""
         while True:
@@ -243,11 +278,54 @@ class LocalDirectories:
         if fault := self.inventory.check():
             raise NoSpace(fault)
 
+    def _has_kept(self) -> bool:
+        with contextlib.suppress(OSError):  # the inventory reports a failing disk
+            return bool(self._kept.sizes())
+        return False
+
+    def _is_disk_short(self) -> bool:
+        with contextlib.suppress(OSError):
+            return self.usage.disk().lacking > 0
+        return False
+
+    def _make_room(self) -> bool:
+        """Return whether room is being freed."""
+        is_freeing = monotonic() < self._freeing[0]
+        if not self._kept.sizes():
+            return is_freeing
+        lacking, space = self.usage.disk().lacking, self.btrfs.space
+        if self._pool.open() and not self._pool.mover.is_active and (space.spare() < 0 or space.is_short()):
+            space.fit()
+            lacking = max(lacking, -space.spare(), int(space.is_short())) if self._pool.open() else lacking
+        inodes = os.statvfs(self._root)
+        lacks_inodes = inodes.f_favail < inodes.f_files * _FREE_INODES // 100
+        lacking -= self._freeing[1] if is_freeing else 0
+        return self._give_way(max(lacking, int(lacks_inodes))) > 0 or is_freeing
+
+    def _give_way(self, lacking: int) -> int:
+        """Delete the oldest kept volumes until that frees these bytes, and return what it frees."""
+        freed = 0
+        for name, size in self._kept.sizes().items() if lacking > 0 and not self.inventory.check() else ():
+            is_btrfs = self.usage.is_btrfs(name)
+            if freed >= lacking or self._is_used(self._place(name, False).resolve()):
+                continue
+            log.warning("deleting the kept volume %s (%s) early, to make room", name, in_units(size))
+            self._move_aside(name)
+            freed += max(size, 1)
+            if is_btrfs:
+                self._store.free_space()
+                until, before = self._freeing
+                self._freeing = monotonic() + _FREEING_SECONDS, size + (before if monotonic() < until else 0)
+            else:
+                self._remove_deleted()
+        return freed
+
     def _reserve_for_pods(self) -> None:
         """Until there is room for its size, a retained volume can use only what no other volume has reserved."""
         try:
             for name in self.usage.retained():
-                if self._has_subvolume(name) and self._is_used(self._store.files(name)):
+                is_back = (mark := self._kept.mark_of(name)) is not None and mark.is_undone
+                if self._has_subvolume(name) and (is_back or self._is_used(self._store.files(name))):
                     with contextlib.suppress(NoSpace):
                         self._reserve(name, self.usage.size(name), True, False, is_used=True)
                         self.usage.forget(name)  # the next measurement gives it its limit
@@ -262,10 +340,21 @@ class LocalDirectories:
         """Return the capacity for new volumes."""
         if self.inventory.check():
             return DiskCapacity(0, 0, dict.fromkeys(self.inventory.present, 0), False, 0)
-        capacity = self._read_capacity()
+        capacity = self._with_kept(self._read_capacity())
         return capacity._replace(
             volumes=dict.fromkeys(self.inventory.present, 0) | capacity.volumes,
             available_for_btrfs=0 if self._btrfs_obstacle() else capacity.available_for_btrfs,
+        )
+
+    def _with_kept(self, capacity: DiskCapacity) -> DiskCapacity:
+        """Return the capacity as it will be when the kept volumes have given way."""
+        kept = self._kept.sizes()
+        total, in_btrfs = sum(kept.values()), sum(size for name, size in kept.items() if self.usage.is_btrfs(name))
+        for_btrfs = total if capacity.btrfs else in_btrfs + (total - in_btrfs) * 4 // 5
+        return capacity._replace(
+            available=capacity.available + total,
+            available_for_btrfs=capacity.available_for_btrfs + for_btrfs,
+            available_for_images=capacity.available_for_images + total,
         )
 
     def _expect(self, volumes: ExpectedVolumes) -> None:
@@ -275,10 +364,21 @@ class LocalDirectories:
         A volume with files may instead be on a disk that was taken from that other node.
         """
         self.inventory.expect(volumes)
+        if (any(volume.deleted for volume in volumes.values()) or self._kept.sizes()) and not self.inventory.check():
+            for name in self._kept.follow(volumes, self.inventory.present):
+                self._drop_replica_copies(name)
         elsewhere = [name for name, volume in volumes.items() if volume.expect is Expect.ELSEWHERE]
         if elsewhere and not self.inventory.check() and all(map(self._is_blank, elsewhere)):
             for name in elsewhere:
                 self._move_aside(name)
+                self.inventory.forget(name)
+
+    def _drop_replica_copies(self, name: str) -> None:
+        """The replica of a kept volume is deleted, so nothing starts from these copies any more."""
+        if self._has_subvolume(name) and self._store.role(name)[0] is Role.ACTIVE:
+            for copy in self._store.copies(name):
+                if copy.name.startswith(COPY_PREFIX):
+                    self._store.drop(name, copy.name)
 
     def _is_blank(self, name: str) -> bool:
         path = self._root / name
@@ -330,6 +430,8 @@ class LocalDirectories:
         self._require_disk()
         if (must_exist or self.inventory.has_held_data(name)) and not (path.is_dir() or as_replica):
             raise VolumeError(f"{path} does not exist, and an empty volume must not take its place")
+        if must_exist:
+            self._kept.undo(name)
         as_btrfs = self.usage.is_btrfs(name) if path.is_dir() else self._needs_btrfs(as_image, as_btrfs)
         before = self._reserve(name, size, as_btrfs, as_image)
         try:
@@ -378,9 +480,8 @@ class LocalDirectories:
         elif size > before or is_used:
             if as_btrfs and not before and (obstacle := self._btrfs_obstacle()):
                 raise NoSpace(obstacle)
-            disk_capacity, needed = self._read_capacity(), size if is_retained else size - before
-            available = disk_capacity.available_for_btrfs if as_btrfs else disk_capacity.available
-            available = disk_capacity.available_for_images if as_image else available
+            needed = size if is_retained else size - before
+            available = self._available_for(needed, as_btrfs, as_image)
             if needed > available:
                 text = f"{needed} more bytes are needed, {max(available, 0)} are available"
                 raise NoSpace(f"not enough free storage in {self._root}: {text}")
@@ -390,6 +491,31 @@ class LocalDirectories:
             write_atomically(self._reservations / name, b"%d" % size)
             (self._reservations / f"{name}{RETAINED}").unlink(missing_ok=True)
         return before
+
+    def _available_for(self, needed: int, as_btrfs: bool, as_image: bool) -> int:
+        """
+        Return the bytes for a volume, after the kept ones have given way if that lets it fit.
+
+        A directory gets its blocks as it is written, so those that can be freed within seconds stay until then.
+        """
+
+        def part(capacity: DiskCapacity) -> int:
+            for_directories = capacity.available_for_btrfs if as_btrfs else capacity.available
+            return capacity.available_for_images if as_image else for_directories
+
+        capacity = self._read_capacity()
+        if needed <= part(capacity) or needed > (offered := part(self._with_kept(capacity))):
+            return part(capacity)
+        if as_btrfs and not capacity.btrfs:
+            while needed > (available := part(self._read_capacity())) and self._give_way(1):
+                pass
+            return available
+        if as_image:
+            self._give_way(needed - part(capacity))
+            return part(self._read_capacity())
+        on_disk = (size for name, size in self._kept.sizes().items() if capacity.btrfs or not self.usage.is_btrfs(name))
+        self._give_way(needed - part(capacity) - sum(on_disk))
+        return offered
 
     def _provide_btrfs(self, name: str, size: int) -> None:
         try:
@@ -406,10 +532,9 @@ class LocalDirectories:
         for path in (self._root / name, self._reservations / f"{name}.new"):  # the latter is incomplete
             if path.is_dir():
                 path.rename(self._deleted / f"{name}.{time.time_ns()}")
-        for left in (name, f"{name}.lock", f"{name}.btrfs", f"{name}{RETAINED}"):
+        for left in (name, f"{name}.lock", f"{name}.btrfs", f"{name}{RETAINED}", f"{name}{KEPT}"):
             (self._reservations / left).unlink(missing_ok=True)
         self.usage.forget(name)
-        self.inventory.forget(name)
         if was_here:
             self._record_removal(name)
 
@@ -431,7 +556,7 @@ class LocalDirectories:
         }
         # Used space is already excluded from `free`, so subtract only the unused part of each reservation.
         is_native = self._pool.is_native
-        apart = self.usage.retained() if is_native else self.usage.reserved_in_btrfs().keys()
+        apart = {*(self.usage.retained() if is_native else self.usage.reserved_in_btrfs()), *self._kept.sizes()}
         unused = sum(max(0, size - self._used(name)) for name, size in reserved.items() if name not in apart)
         kept_free = max(capacity * RESERVED_SHARE // 100, disk.threshold)
         available = free - unused - kept_free

@@ -13,9 +13,11 @@ from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
 SHARE_OF_TIME = 20
 """Measuring a volume may use at most 1/20 of the elapsed time."""
 FRESH_SECONDS = 10.0
-_MAX_MARGIN = 20 * 2**30
+_MAX_MARGIN, _FOR_BURSTS = 20 * 2**30, 2 * 2**30
 RETAINED = ".retained"
 """The suffix of the record that a volume's size is not set aside. See LocalDirectories.expect_retained."""
+KEPT = ".kept"
+"""The suffix of the record that a volume's claim was deleted. See kept_volumes.py."""
 
 
 class Disk(NamedTuple):
@@ -32,6 +34,11 @@ class Disk(NamedTuple):
     @property
     def is_low(self) -> bool:
         return self.free < self.threshold + self.margin * 3 // 4
+
+    @property
+    def lacking(self) -> int:
+        """What kept volumes must free, so that a fast writer does not reach the threshold between two checks."""
+        return self.threshold + min(self.margin * 3 // 4, _FOR_BURSTS) - self.free
 
     @property
     def is_short(self) -> bool:
@@ -66,7 +73,10 @@ class LocalUsage:
         return self._sizes(name.removesuffix(".btrfs") for name in self._entries() if name.endswith(".btrfs"))
 
     def retained(self) -> set[str]:
-        return {name.removesuffix(RETAINED) for name in self._entries() if name.endswith(RETAINED)}
+        return self.marked(RETAINED)
+
+    def marked(self, suffix: str) -> set[str]:
+        return {name.removesuffix(suffix) for name in self._entries() if name.endswith(suffix)}
 
     def _entries(self) -> list[str]:
         try:

@@ -19,6 +19,7 @@ from cluster.clock import monotonic
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.btrfs.store import Missing
 from cluster.kubelet.volumes.btrfs.volumes import BtrfsVolumes
+from cluster.kubelet.volumes.kept_volumes import KeptVolumes
 from cluster.kubelet.volumes.local_images import allocate_holes
 from cluster.kubelet.volumes.local_usage import Disk, LocalUsage, in_units
 from cluster.kubelet.volumes.loop_devices import device_of
@@ -91,7 +92,9 @@ class LocalWatch:
     def check(self) -> None:
         """Blocking. Raises VolumeError or OSError."""
         usage, space = self._usage, self._btrfs.space
+        kept = KeptVolumes(usage).sizes()
         reserved = {name: size for name, size in usage.reserved().items() if name.startswith("pvc-")}
+        reserved = {name: size for name, size in reserved.items() if name not in kept}
         reserved = {name: size for name, size in reserved.items() if size and (usage.root / name).is_dir()}
         self._found = {name: found for name, found in self._found.items() if name in reserved}
         space.limits.forget_except(set(reserved))
@@ -99,7 +102,8 @@ class LocalWatch:
             self._problems, self._holds = [], {}
             return
         disk, has_pool = usage.disk(), self._btrfs.store.pool.open()
-        disk_in_danger, is_active = self._will_be_short(disk, reserved), has_pool and self._is_pool_active()
+        gives_way = sum(kept.values())
+        disk_in_danger, is_active = self._will_be_short(disk, reserved, gives_way), has_pool and self._is_pool_active()
         is_overdrawn = has_pool and space.is_overdrawn()
         holds, in_btrfs = {}, usage.reserved_in_btrfs().keys()
         in_image = in_btrfs if has_pool and not self._btrfs.store.pool.is_native else set[str]()
@@ -116,20 +120,20 @@ class LocalWatch:
             if before is not None and (hold := self._hold(name, before, disk, in_danger)) and hold.pods:
                 holds[name] = hold
         self._holds = holds
-        problems = [*self._volume_problems(), *self._disk_problems(disk, reserved)]
+        problems = [*self._volume_problems(), *self._disk_problems(disk._replace(free=disk.free + gives_way), reserved)]
         if has_pool:
             problems += [*space.problems(is_overdrawn=is_overdrawn), *self._btrfs.scrubbing.problems()]
-        self._problems = problems
+        self._problems = problems = [problem for problem in problems if problem.volume not in kept]
         if not problems and reserved.keys() <= in_image:
             self._quiet_until = monotonic() + IDLE_SECONDS
 
-    def _will_be_short(self, disk: Disk, reserved: dict[str, int]) -> bool:
+    def _will_be_short(self, disk: Disk, reserved: dict[str, int], gives_way: int) -> bool:
         """An image gets its space in one step, which says nothing about how fast the disk is filling."""
         images = (size for name, size in reserved.items() if (self._usage.root / name / LOCAL_IMAGE).is_file())
         unwritten = disk.free + self._btrfs.store.pool.size + sum(images)
         (then, before), self._free = self._free, (monotonic(), unwritten)
         rate = max(before - unwritten, 0) / max(monotonic() - then, CHECK_SECONDS)
-        return disk._replace(free=disk.free - int(rate * _LOOK_AHEAD_SECONDS)).is_short
+        return disk._replace(free=disk.free + gives_way - int(rate * _LOOK_AHEAD_SECONDS)).is_short
 
     def _is_pool_active(self) -> bool:
         if (free := self._btrfs.store.pool.free_bytes()) != self._pool_free:

@@ -45,6 +45,7 @@ def survey(root: Path, store: Store) -> Survey:
         failure,
         dict.fromkeys(in_btrfs, pool_failure) if pool_failure else {},
         frozenset(name for name in subvolumes if has_role(store, Role.REPLICA, name)),
+        frozenset(removed),
     )
 
 

@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from cluster.api.resources import NAMESPACES, SECRETS
+from cluster.apiserver.admission.kept_deletions import store_entry
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, refuse
 from cluster.clock import utc_now
 from cluster.data.applications.objects import HELM_NAMESPACE
+from cluster.data.deletions.entries import Role, is_shared_part, size_of
 from cluster.data.kinds import SCHEDULES
 from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
-from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_micro_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.application import state_of
@@ -27,12 +28,11 @@ from federation.api.resources import (
     PROTECTED_APPLICATIONS,
     placement_name,
 )
-from federation.applications.operations.deletions.objects import destroyed_claims, is_kept, is_shared_part, role_of
+from federation.applications.operations.deletions.objects import destroyed_claims, is_kept, role_of
 from federation.applications.operations.deletions.record import (
     DELETED_FROM,
     Application,
     Entry,
-    Role,
     ending_of,
     entry_of,
     entry_secret,
@@ -113,21 +113,12 @@ class KeptDeletions(Plugin):
             needs=() if role == Role.OTHER else self._missing(earlier),
         )
         if is_ending or obj["kind"] == "Namespace" or not _is_full(secrets):
-            await self._write(request, entry, obj)
+            await store_entry(self.plugin_context.writer, request, entry_secret(entry, obj))
         elif role == Role.OTHER:
             request.warnings.append(f"this deletion cannot be undone, because too many are kept for namespace {name}")
         else:
             advice = f"discard some with `federate retained delete`, or set {KEEP_DELETED} to 0 in the policy"
             raise refuse(request, f"too many deletions are kept for namespace {name}; {advice}")
-
-    async def _write(self, request: AdmissionRequest, entry: Entry, obj: Object) -> None:
-        secret = entry_secret(entry, obj)
-        if not secret["data"]:
-            request.warnings.append(f"{entry.title} is too large to be kept, so its deletion cannot be undone")
-        try:
-            await self.plugin_context.writer.create(SECRETS, secret)
-        except AlreadyExists:  # an earlier attempt was rejected, or is being repeated
-            await self.plugin_context.writer.update(SECRETS, entry_secret(entry, obj))  # `secret` now has another UID
 
     def _applications(self, namespace: str, earlier: Sequence[Entry], *, is_ending: bool) -> Iterator[Application]:
         """Yield the protected applications. One whose policy or schedule was deleted first is known from that entry."""
@@ -181,5 +172,5 @@ def _is_turned_off(policy: Object, schedule: str) -> bool:
 
 
 def _is_full(secrets: Sequence[Object]) -> bool:
-    size = sum(len(value) for secret in secrets for value in (secret.get("data") or {}).values())
+    size = sum(map(size_of, secrets))
     return len(secrets) >= MAX_ENTRIES or size >= MAX_BYTES

@@ -18,6 +18,7 @@ from cluster.client.discovery import preferred_resources
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.carrying.table import is_custom
 from cluster.data.applications.writers import declared_finalizers
+from cluster.data.deletions.entries import secret_name
 from cluster.data.kinds import KEYED_KINDS
 from cluster.machinery.objects import Object, key_of, labels_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
@@ -30,7 +31,7 @@ from federation.caches.placement_store import PlacementStore
 from federation.caches.templates import Templates
 from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
-from federation.membership.retention.kept_objects import KEEPS_VOLUMES, secret_name
+from federation.membership.retention.kept_objects import KEEPS_VOLUMES
 from federation.placement.not_propagated import is_propagated
 from federation.placement.record import (
     BACKGROUND,

@@ -14,19 +14,15 @@ from cluster.client.rest import ApiClient
 from cluster.data.applications.carrying.rules import is_changed_account
 from cluster.data.applications.changes.claims import VOLUMES, volume_of
 from cluster.data.applications.selection import list_all
+from cluster.data.deletions.entries import unpacked
+from cluster.data.deletions.volumes import KEPT_FOR, STAYS, holding_patch, release_patch
 from cluster.data.kinds import CLAIMS, SESSION, STANDBY
 from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.membership.retention.kept_objects import KEPT_FOR, packed, unpacked
-from federation.membership.retention.marks import is_managed, is_retained, retain_patch, reuse_patch
+from federation.membership.retention.kept_objects import packed
+from federation.membership.retention.marks import is_managed, is_retained, retain_patch
 from federation.membership.retention.unmerged import is_unmerged
-
-RECLAIM_POLICY = "federation.hanse.io/reclaim-policy"
-"""Annotation of a kept volume: the policy that it had."""
-STAYS = "federation.hanse.io/stays-retained"
-"""Annotation of a kept volume whose claim has unmerged writes, or would have been retained. It never expires."""
-_POLICY_FIELD = "persistentVolumeReclaimPolicy"
 
 
 class Keeper:
@@ -41,12 +37,11 @@ class Keeper:
         if volume is None or not is_bound_to(volume, claim) or is_ephemeral or SESSION in labels_of(claim):
             return
         await self.keep_object({**claim, "apiVersion": CLAIMS.api_version, "kind": CLAIMS.kind})
-        patch = retain_patch(volume, f"claim {key_of(claim)} was deleted")
-        metadata = patch["metadata"]
+        patch, metadata = holding_patch(volume), retain_patch(volume, f"claim {key_of(claim)} was deleted")["metadata"]
         metadata["labels"] = {KEPT_FOR: self._uid, **({} if is_managed(volume) else metadata["labels"])}
-        policy = annotations_of(volume).get(RECLAIM_POLICY) or volume["spec"].get(_POLICY_FIELD) or "Retain"
-        metadata["annotations"] |= {RECLAIM_POLICY: policy, **({STAYS: "true"} if stays or is_unmerged(claim) else {})}
-        await self._member.patch(VOLUMES, name_of(volume), {**patch, "spec": {_POLICY_FIELD: "Retain"}})
+        metadata["annotations"] |= patch["metadata"]["annotations"]
+        metadata["annotations"] |= {STAYS: "true"} if stays or is_unmerged(claim) else {}
+        await self._member.patch(VOLUMES, name_of(volume), {**patch, "metadata": metadata})
 
     async def keep_object(self, obj: Object) -> None:
         secret = packed(obj["metadata"]["uid"], obj, {KEPT_FOR: self._uid})
@@ -93,14 +88,6 @@ async def _kept_secrets(member: ApiClient, uids: Collection[str]) -> list[Object
 async def kept_objects(member: ApiClient, uids: Collection[str]) -> list[Object]:
     """Return the claims and Secrets that the member has kept for the templates with these UIDs."""
     return list(filter(None, map(unpacked, await _kept_secrets(member, uids))))
-
-
-def release_patch(volume: Object) -> Object:
-    """Return the merge patch that gives a volume its own reclaim policy again, which deletes it if it has no claim."""
-    patch = reuse_patch(volume)
-    patch["metadata"]["labels"][KEPT_FOR] = None
-    patch["metadata"]["annotations"] |= {RECLAIM_POLICY: None, STAYS: None}
-    return {**patch, "spec": {_POLICY_FIELD: annotations_of(volume).get(RECLAIM_POLICY) or "Retain"}}
 
 
 async def stop_keeping(member: ApiClient, uids: Collection[str], *, reclaims: bool) -> None:

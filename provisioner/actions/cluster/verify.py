@@ -13,6 +13,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
+from cluster.data.deletions.records import KEEP
 from cluster.machinery.objects import Object, is_ready
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.settings import WEB_DEMO_IMAGE
@@ -93,6 +94,7 @@ class _Checks:
         namespace = _named("v1", "Namespace", self._namespace)
         # The test Pods run as root, which a cluster's default Pod security level may forbid.
         namespace["metadata"]["labels"] = {"pod-security.kubernetes.io/enforce": "baseline"}
+        namespace["metadata"]["annotations"] = {KEEP: "0"}
         await self._client.create(_NAMESPACES, namespace)
         await self._client.create(_DEPLOYMENTS, web_deployment(spread=nodes > 1), namespace=self._namespace)
         service = await self._client.create(resources.SERVICES, web_service(), namespace=self._namespace)

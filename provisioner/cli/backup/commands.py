@@ -19,13 +19,14 @@ from cluster.data.errors import BackupError
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import format_columns, pluralize, printable
+from provisioner.cli.backup import deletions
 from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.release import release
 from provisioner.cli.backup.restore import restore
 from provisioner.cli.backup.rewind import rewind
 from provisioner.cli.backup.schedule_objects import apply_schedule
 from provisioner.cli.backup.shared_keys import SHARE_KEYS, require_lendable_key, require_own_keys
-from provisioner.cli.backup.target import TARGET, targeting, valid_name
+from provisioner.cli.backup.target import ANY_SOURCE, SOURCE, TARGET, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 from provisioner.errors import ProvisionError
 
@@ -73,7 +74,7 @@ _RETENTION = options.combined(
 @click.group()
 def backup() -> None:
     """
-    Back up and restore applications and their data.
+    Back up and restore applications and their data, or undo a deletion.
 
     The repository's password is read from $RESTIC_PASSWORD_FILE or $RESTIC_PASSWORD, and the keys for S3 from
     $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY. To back up the cluster itself, use `provision etcd`.
@@ -126,9 +127,16 @@ def create(selector: Selector, consistency: Consistency | None, **given: Any) ->
 
 
 @backup.command("list")
-@TARGET
+@ANY_SOURCE
 def list_(**given: Any) -> None:
-    """List the backups of a namespace, oldest first."""
+    """
+    List the backups of a namespace, oldest first.
+
+    Without --repository, list the deletions that can be undone, by default in all namespaces.
+    """
+    if given["repository"] is None:
+        deletions.list_deletions(given)
+        return
     with targeting("cannot list the backups", given) as target:
         backups = target.run(lambda client: list_backups(client, target.namespace, target.repository, target.image))
         rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN", "NOTE"), *map(_row, backups)]
@@ -151,11 +159,17 @@ def _row(entry: Backup) -> tuple[str, ...]:
 
 
 @backup.command()
-@TARGET
-@click.option("--backup", "chosen", required=True, metavar="BACKUP", help="The backup to delete.")
+@SOURCE
+@click.option("--backup", "chosen", metavar="BACKUP", help="The backup to delete.")
+@deletions.DELETION
 @YES
-def delete(chosen: str, sure: bool, **given: Any) -> None:
-    """Delete a backup, and the data that no other backup needs."""
+def delete(chosen: str | None, sure: bool, **given: Any) -> None:
+    """Delete a backup, and the data that no other backup needs. Or make a deletion final, and delete its files."""
+    if given["deletion"] is not None:
+        deletions.purge_deletion(given, sure=sure)
+        return
+    if chosen is None:
+        raise click.UsageError("Missing option '--backup' or '--deletion'.")
     with targeting("cannot delete the backup", given) as target:
         confirm(target.progress, f"This permanently deletes backup {chosen}.", sure=sure, as_json=target.as_json)
         target.run(lambda client: delete_backup(client, target.namespace, target.repository, chosen, target.image))

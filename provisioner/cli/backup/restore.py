@@ -31,7 +31,8 @@ from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.wording import printable
-from provisioner.cli.backup.target import TARGET, Target, targeting, valid_name
+from provisioner.cli.backup import deletions
+from provisioner.cli.backup.target import SOURCE, Target, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 
 _PREVIEW_SECONDS, _SLOWEST_BYTES_PER_SECOND = 1800, 5 * 2**20
@@ -75,7 +76,8 @@ def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[s
 
 
 @click.command()
-@TARGET
+@SOURCE
+@deletions.DELETION
 @click.option(
     "--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the last good one."
 )
@@ -118,6 +120,9 @@ def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[s
     is_flag=True,
     help="Allow cluster-scoped objects, namespace labels, roles beyond `admin` and Pods beyond `baseline`.",
 )
+@click.option(
+    "--force", is_flag=True, help="Undo a deletion even if its namespace was created again, or its files are gone."
+)
 @YES
 def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **given: Any) -> None:
     """
@@ -126,7 +131,14 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
     Objects that already exist are not changed, except for claims that have lost their files.
     A restored BackupSchedule is suspended, and a copy in another namespace is held.
     --at and --claim imply --overwrite, after a confirmation.
+
+    With --deletion, bring back a deleted claim, Helm release or namespace with every write.
     """
+    if given["deletion"] is not None:
+        deletions.restore_deletion(given)
+        return
+    if given["force"]:
+        raise click.UsageError("--force needs --deletion.")
     if chosen and at:
         raise click.UsageError("Specify either --backup or --at.")
     if keep is not None and (others := [option for option, key in _NOT_WITH_PREVIEW.items() if given[key]]):

@@ -35,30 +35,42 @@ def valid_name(_context: click.Context, _parameter: click.Parameter, value: str 
     return value
 
 
+def _namespace(*, required: bool) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    return click.option(
+        "--namespace", "-n", required=required, callback=valid_name, help="The namespace of the application."
+    )
+
+
 _NAME = click.argument("name", required=False)
-_NAMESPACE = click.option(
-    "--namespace", "-n", required=True, callback=valid_name, help="The namespace of the application."
-)
 _KUBECONFIG = click.option("--kubeconfig", type=_FILE, help="Use this cluster and user instead of NAME.")
 _USER = click.option("--as", "user", metavar="USER", help="Act with the rights of this user.")
-NAMESPACE = options.combined((_NAME, _NAMESPACE, _KUBECONFIG, _USER, JSON))
-TARGET = options.combined(
-    (
-        _NAME,
-        _NAMESPACE,
-        click.option(
-            "--repository",
-            required=True,
-            metavar="URL",
-            help="A directory, s3:https://HOST/BUCKET/PREFIX or claim:NAME.",
-        ),
-        click.option("--cacert", type=_FILE, help="The CA certificate of the S3 server."),
-        _KUBECONFIG,
-        _USER,
-        click.option("--image", default="", help="An image with restic and a shell, instead of the default."),
-        JSON,
+NAMESPACE = options.combined((_NAME, _namespace(required=True), _KUBECONFIG, _USER, JSON))
+
+
+def _target(*, needs_namespace: bool, needs_repository: bool) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    return options.combined(
+        (
+            _NAME,
+            _namespace(required=needs_namespace),
+            click.option(
+                "--repository",
+                required=needs_repository,
+                metavar="URL",
+                help="A directory, s3:https://HOST/BUCKET/PREFIX or claim:NAME.",
+            ),
+            click.option("--cacert", type=_FILE, help="The CA certificate of the S3 server."),
+            _KUBECONFIG,
+            _USER,
+            click.option("--image", default="", help="An image with restic and a shell, instead of the default."),
+            JSON,
+        )
     )
-)
+
+
+TARGET = _target(needs_namespace=True, needs_repository=True)
+SOURCE = _target(needs_namespace=True, needs_repository=False)
+"""Without a repository, a command works on what the cluster itself keeps."""
+ANY_SOURCE = _target(needs_namespace=False, needs_repository=False)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -121,6 +133,10 @@ def connecting(failure: str, given: dict[str, Any]) -> Iterator[Connection]:
 @contextlib.contextmanager
 def targeting(failure: str, given: dict[str, Any], *, creates: bool = False) -> Iterator[Target]:
     """Like `connecting`, with the values of TARGET."""
+    if not given["repository"]:
+        raise click.UsageError("Missing option '--repository' or '--deletion'.")
+    if not given["namespace"]:
+        raise click.UsageError("Missing option '--namespace' / '-n'.")
     with connecting(failure, given) as to:
         with _as_input_error(failure):
             ca = given["cacert"].read_text(errors="replace") if given["cacert"] else ""

@@ -1,3 +1,4 @@
 image: hanse.local/postgresql:15
 motto: ""
 readsNodes: false
+storageClass: ""

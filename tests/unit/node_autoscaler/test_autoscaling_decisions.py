@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.api.storage.classes import LOCAL_PROVISIONER
+from cluster.api.storage.local_volumes import HAS_KEPT_FILES
 from cluster.api.storage.replicas import CONDITION, Reason, Record, Term
 from cluster.controller_manager.volumes.local_capacity import capacity_of
 from cluster.node_autoscaler.history import History
@@ -299,6 +300,7 @@ def test_empty_nodes_that_stay():
     annotated, cordoned, with_data, replica, other_replica = cluster.add_nodes(5)
     (with_disk,) = cluster.add_nodes(zone="a")
     cluster.nodes[annotated]["metadata"]["annotations"] = {PREFIX + "scale-down-disabled": "true"}
+    cluster.nodes[cluster.add_nodes()[0]]["metadata"]["annotations"] = {HAS_KEPT_FILES: "true"}
     cluster.nodes[cordoned]["spec"]["unschedulable"] = True
     add_volume(cluster, HOSTNAME_LABEL, [with_data])
     add_volume(cluster, HOSTNAME_LABEL, [replica, other_replica], "replicated")

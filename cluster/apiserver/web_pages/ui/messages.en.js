@@ -239,7 +239,7 @@ export default {
 
   "delete.text": "The object and its dependents are deleted. This cannot be undone.",
   "delete.final": "This cannot be undone.",
-  "delete.namespace": "All objects in the namespace are deleted. This cannot be undone.",
+  "delete.namespace": "All objects in the namespace are deleted. Only an administrator can undo this, while the cluster keeps the deletion.",
   "delete.definition": "All objects of the kind {kind} are deleted in all namespaces, with the Pods and claims that they own. This cannot be undone.",
   "delete.podReplaced": "The Pod is stopped, and its controller creates a replacement.",
   "delete.podGone": "The Pod and its logs are deleted. It is not recreated.",

@@ -106,18 +106,20 @@ async def create_objects(
     namespace: str,
     storage_classes: Mapping[str, str] | None = None,
     author: Author | None = None,
+    *,
+    in_place: bool = False,
 ) -> Created:
     """
     Create the objects that do not exist, as `author` if there is one.
 
-    Raises BackupError for those that were rejected, after trying all.
+    `in_place` is that of `cleaned`. Raises BackupError for those that were rejected, after trying all.
     """
     kinds, result, failures = _Kinds(client), Created(), []
     copies: list[tuple[Resource, Object, Object]] = []
     for source in in_creation_order(objects):
         try:
             resource = await kinds.resource_of(source)
-            wanted = cleaned(source, namespace, storage_classes, keeps_addresses=True)
+            wanted = cleaned(source, namespace, storage_classes, keeps_addresses=True, in_place=in_place)
             writer = Author(client) if author is None or kind_of(source) in LIMITING_KINDS else author
             title = title_of(wanted)
             try:
@@ -126,7 +128,7 @@ async def create_objects(
                 if (movable := cleaned(source, namespace, storage_classes)) == wanted:
                     raise
                 copy, is_new = await _ensure(writer, resource, movable, _uid(source))
-                title += f" (with other addresses than its manifest names: {error})"
+                title += f" (with other addresses than {'before' if in_place else 'its manifest names'}: {error})"
             if annotations_of(copy).get(SOURCE_UID) == _uid(source) and not await copy_result(client, source, copy):
                 title += " (suspended, because you may not write its status)"
         except (ApiError, BackupError) as error:

@@ -2,12 +2,12 @@
 
 import contextlib
 
+from cluster.api.storage.replicas import COPY_PREFIX
 from cluster.client.rest import ApiClient
 from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume, Unavailable, node_path
 from cluster.data.copies.instant.exchanges import Exchanges
 
-REPLICA_PREFIX = "replica-"
-"""The names of the copies that are sent to replicas begin with this."""
+REPLICA_PREFIX = COPY_PREFIX
 
 
 class NodeCopies(InstantCopies):

@@ -62,6 +62,8 @@ class BtrfsVolumes:
         self.cpu_waits, self.cleaning = CpuWaits(), Cleaning()
         self.record_event: Callable[[str, str, str], None] = lambda *_: None
         """Records an Event about the Node from a type, a reason and a message."""
+        self.make_room: Callable[[], bool] = lambda: False
+        """Deletes what gives way before any copy does, and returns whether room is being freed. It needs the lock."""
         self._pause_events = PauseEvents()
         self._receiving: dict[asyncio.Event, transfers.Transfer] = {}
         """By an event that is set when it has ended."""
@@ -197,7 +199,8 @@ class BtrfsVolumes:
     def _fit(self) -> bool:
         """Return whether space is still short."""
         self.space.fit()
-        return self._is_measurable() and (self.space.is_short() or self.space.is_overdrawn())
+        is_short = self._is_measurable() and (self.space.is_short() or self.space.is_overdrawn())
+        return is_short and not self.make_room()
 
     def _is_measurable(self) -> bool:
         return self.store.pool.open() and not self.store.pool.mover.is_active

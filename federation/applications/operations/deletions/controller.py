@@ -14,6 +14,7 @@ from cluster.client.controller import Controller, Requeue
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.clock import utc_now
+from cluster.data.deletions.entries import TOGETHER, secret_name
 from cluster.machinery.objects import Key, Object, labels_of, name_of
 from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
@@ -25,7 +26,6 @@ from federation.applications.members.access import FAILURES, Members, describe_f
 from federation.applications.operations.deletions.endings import with_entries, write_ending
 from federation.applications.operations.deletions.record import (
     DELETED_FROM,
-    TOGETHER,
     Application,
     Deletion,
     Ending,
@@ -40,7 +40,6 @@ from federation.applications.operations.deletions.record import (
 from federation.applications.operations.deletions.restoring import clusters_deleting
 from federation.applications.standby.updates import WarmStandbys
 from federation.applications.state.data import ApplicationData
-from federation.membership.retention.kept_objects import secret_name
 from federation.membership.retention.kept_volumes import stop_keeping
 from federation.placement.volumes.patterns import claims_of, is_opaque
 

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from cluster.api.resources import NAMESPACES, SECRETS, Resource
 from cluster.client.rest import ApiClient, get_or_none
 from cluster.data.applications.selection import list_all
+from cluster.data.deletions.entries import unpacked
 from cluster.machinery.objects import Object, name_of
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.records.operation import DeletionRef, Spec, Type
@@ -17,7 +18,6 @@ from federation.applications.operations.deletions.record import (
     ending_secret,
     entry_of,
 )
-from federation.membership.retention.kept_objects import unpacked
 
 NOT_KEPT, DISCARDED = "the deletion is no longer kept", "the deletion was discarded meanwhile"
 

@@ -4,15 +4,15 @@ from collections.abc import Iterable, Sequence
 
 from cluster.api.resources import Resource
 from cluster.data.applications.carrying.rules import drop_fields, stays
-from cluster.data.applications.carrying.table import Way, is_helm_record
+from cluster.data.applications.carrying.table import Way
 from cluster.data.applications.finished_jobs import is_finished_job
-from cluster.data.applications.helm_records import read_release, write_release
-from cluster.data.applications.objects import HELM_NAMESPACE, in_creation_order
+from cluster.data.applications.objects import in_creation_order
+from cluster.data.deletions.entries import Role, as_installed, is_shared_part
 from cluster.data.kinds import CLAIMS, SCHEDULES
-from cluster.machinery.objects import Object, annotations_of, copy_object, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, copy_object, name_of
 from federation.api import resources as own
 from federation.api.owners import owners_of
-from federation.applications.operations.deletions.record import Application, Role
+from federation.applications.operations.deletions.record import Application
 from federation.membership.retention.stateful_sets import DELETE, POLICY_FIELD, has_claims
 from federation.placement.not_propagated import is_propagated_kind
 from federation.placement.rollout.revisions import snapshot_source
@@ -20,7 +20,6 @@ from federation.placement.volumes.patterns import claims_of, is_opaque, may_have
 
 _PROPAGATING = (own.PROPAGATION_POLICIES, own.CLUSTER_PROPAGATION_POLICIES)
 POLICIES = (*_PROPAGATING, own.OVERRIDE_POLICIES, own.DNS_POLICIES, own.SCALING_SCHEDULES)
-_UNINSTALLED = ("uninstalling", "uninstalled")
 
 
 def is_policy(obj: Object) -> bool:
@@ -41,12 +40,6 @@ def is_kept(resource: Resource, obj: Object) -> bool:
     return is_owned and is_propagated_kind(resource) and not (stays(obj, Way.UNDO) or snapshot_source(obj))
 
 
-def is_shared_part(obj: Object) -> bool:
-    """Return whether the object is a cluster-scoped part of a Helm release. Volumes come back with their claims."""
-    is_special = obj["metadata"].get("namespace") or obj["kind"] in ("Namespace", "PersistentVolume") or is_policy(obj)
-    return HELM_NAMESPACE in annotations_of(obj) and not is_special
-
-
 def role_of(
     obj: Object, applications: Sequence[Application], placement: Object | None, options: Object, *, is_ending: bool
 ) -> Role | None:
@@ -60,7 +53,7 @@ def role_of(
         return Role.PROTECTION
     if kind == ("v1", "Secret") and any(application.secret == name_of(obj) for application in applications):
         return Role.PASSWORD
-    if is_shared_part(obj):
+    if is_shared_part(obj) and not is_policy(obj):
         return Role.OTHER
     if is_ending:
         return Role.DATA
@@ -106,11 +99,7 @@ def to_create(obj: Object) -> Object:
     """Return the object without what the API server has assigned to it. Its owners and managers follow later."""
     wanted = copy_object(obj)
     drop_fields(wanted, Way.UNDO)
-    return (
-        _mark_installed(wanted)
-        if is_helm_record(wanted) and labels_of(wanted).get("status") in _UNINSTALLED
-        else wanted
-    )
+    return as_installed(wanted)
 
 
 def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Object:
@@ -120,16 +109,3 @@ def later_metadata(obj: Object, owner_uids: dict[tuple[str, str], str]) -> Objec
     ]
     managers = [entry for entry in obj["metadata"].get("managedFields") or () if not entry.get("subresource")]
     return {"ownerReferences": owners or None, "managedFields": managers or [{}]}
-
-
-def _mark_installed(record: Object) -> Object:
-    """Mark Helm's record as deployed: `helm upgrade` rejects one that `helm uninstall` has marked."""
-    try:
-        release = read_release(record)
-        release["info"] |= {"status": "deployed", "description": "Restored after its deletion"}
-        release["info"].pop("deleted", None)
-    except (ValueError, TypeError, KeyError):
-        return record  # Helm cannot read it either
-    write_release(record, release)
-    labels_of(record)["status"] = "deployed"
-    return record

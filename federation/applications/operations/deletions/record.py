@@ -15,11 +15,10 @@ from enum import StrEnum
 
 import msgspec
 
-from cluster.api.resources import Resource
+from cluster.data.deletions.entries import Entry as DeletedObject, Role, describe, grouped, main_entry
 from cluster.data.kinds import KEYED_KINDS
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of
 from cluster.machinery.timestamps import parse_time
-from cluster.wording import pluralize
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.refs import Ref, group_of
 from federation.api.stored import Stored
@@ -28,20 +27,8 @@ from federation.placement.volumes.patterns import as_pattern, matches
 
 DELETED_FROM = "federation.hanse.io/deleted-from"
 """Label of the Secrets of entries and endings: the namespace."""
-TOGETHER = dt.timedelta(minutes=10)
-"""Objects that are deleted within this time of each other are one deletion."""
 _ENTRY = "federation.hanse.io/deleted-object"
 ENDING_TYPE = "federation.hanse.io/deletion"
-
-
-class Role(StrEnum):
-    OTHER = "Other"
-    """It is kept only as a part of a deletion that has one of the other roles."""
-    DATA = "Data"
-    """It is or may have a claim, or its namespace was being deleted."""
-    PASSWORD = "Password"  # noqa: S105 - the role of the repository's Secret
-    PROTECTION = "Protection"
-    """A policy, a BackupSchedule or the Namespace."""
 
 
 class Application(Stored, frozen=True):
@@ -60,19 +47,7 @@ class Application(Stored, frozen=True):
     """Those that its programs have added. No object that a restore creates names them."""
 
 
-class Entry(Stored, frozen=True):
-    uid: str
-    """The object's UID. A ClusterPropagationPolicy has an entry for each namespace, with a suffix."""
-    api_version: str
-    kind: str
-    plural: str
-    name: str
-    namespace: str
-    namespace_uid: str
-    time: str
-    role: Role
-    user: str = ""
-    is_namespaced: bool = True
+class Entry(DeletedObject, frozen=True):
     applications: tuple[Application, ...] = ()
     destroys: tuple[str, ...] = ()
     """Patterns of the claims that are deleted with it."""
@@ -84,22 +59,9 @@ class Entry(Stored, frozen=True):
         return Ref(group_of(self.api_version), self.kind, self.namespace * self.is_namespaced, self.name)
 
     @property
-    def title(self) -> str:
-        return f"{self.kind} {self.name}"
-
-    @property
     def is_kept_in_members(self) -> bool:
         """Whether the members keep what its template lacks: volumes, or the keys that a program has written."""
         return self.role != Role.OTHER or (self.api_version == "v1" and self.kind in KEYED_KINDS)
-
-    @property
-    def deletion_name(self) -> str:
-        """The name of a deletion that begins with this entry."""
-        return f"{self.namespace}-{self.uid[:8]}"
-
-    @property
-    def resource(self) -> Resource:
-        return Resource(self.ref.group, self.api_version.rpartition("/")[2], self.plural, self.kind, self.is_namespaced)
 
     @property
     def expires(self) -> dt.datetime:
@@ -157,9 +119,7 @@ class Deletion:
 
     @property
     def main(self) -> Entry:
-        """The entry that stands for all."""
-        named = [entry for entry in self.entries if entry.role != Role.OTHER] or self.entries
-        return min(named, key=lambda entry: (entry.kind != "Namespace", entry.role != Role.DATA))
+        return main_entry(self.entries)
 
     @property
     def namespace(self) -> str:
@@ -191,12 +151,7 @@ class Deletion:
 
     @property
     def what(self) -> str:
-        """Completes "The deletion of"."""
-        main, others = self.main, len(self.entries) - 1
-        if main.kind == "Namespace":
-            return f"namespace {main.name} with {pluralize(others, 'object')}"
-        more = f" and {pluralize(others, 'other object')}" if others else ""
-        return f"{main.title}{more} in namespace {main.namespace}"
+        return describe(self.entries)
 
 
 def entry_secret(entry: Entry, obj: Object) -> Object:
@@ -266,32 +221,9 @@ def deleted_claims_in(deletions: Iterable[Deletion], schedule: Key) -> dict[str,
 
 
 def _grouped(entries: Sequence[Entry], fixed_names: Collection[str]) -> Iterator[tuple[str, list[Entry]]]:
-    """Yield each deletion's name and entries. An object's second deletion begins another: it may have been empty."""
-    groups: list[list[Entry]] = []
-    refs: set[Ref] = set()
-    for entry in (entry for entry in entries if entry.role != Role.OTHER):
-        is_ending = bool(groups) and Ref("", "Namespace", "", entry.namespace) in refs
-        if not is_ending and (not groups or entry.ref in refs or _apart(groups[-1][-1], entry) > TOGETHER):
-            groups.append([])
-            refs = set()
-        groups[-1].append(entry)
-        refs.add(entry.ref)
-    others: list[list[Entry]] = [[] for _ in groups]
-    for entry in (entry for entry in entries if entry.role == Role.OTHER and groups):
-        distances = [_distance(entry, group) for group in groups]
-        if min(distances) <= TOGETHER:
-            others[distances.index(min(distances))].append(entry)
-    for group, more in zip(groups, others, strict=True):
+    """Yield each deletion's name and entries."""
+    for group in grouped(entries):
         # An entry that arrives later can have an earlier time, and must not rename a deletion that has an ending.
-        names = [entry.deletion_name for entry in group]
+        names = [entry.deletion_name for entry in group if entry.role != Role.OTHER]
         name = next((name for name in names if name in fixed_names), names[0])
-        yield name, sorted((*group, *more), key=lambda entry: entry.time)
-
-
-def _apart(one: Entry, other: Entry) -> dt.timedelta:
-    return abs(parse_time(one.time) - parse_time(other.time))
-
-
-def _distance(entry: Entry, group: Sequence[Entry]) -> dt.timedelta:
-    is_within = group[0].time <= entry.time <= group[-1].time
-    return dt.timedelta() if is_within else min(_apart(entry, group[0]), _apart(entry, group[-1]))
+        yield name, sorted(group, key=lambda entry: entry.time)

@@ -16,6 +16,8 @@ from cluster.data.applications.changes.saved_objects import SavedObjects
 from cluster.data.applications.contents import contents_of
 from cluster.data.applications.finished_jobs import is_finished_job
 from cluster.data.applications.selection import list_all
+from cluster.data.deletions.entries import Role
+from cluster.data.deletions.volumes import rebind
 from cluster.data.kinds import CLAIMS, DEFINITIONS, SCHEDULES
 from cluster.machinery.objects import Key, Object, annotations_of, labels_of, name_of
 from cluster.machinery.status_errors import BadRequest, Forbidden, Invalid, NotFound
@@ -27,7 +29,7 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.applications.decisions.availability import why_not_started
 from federation.applications.fencing.caches import schedule_ref
 from federation.applications.members.access import FAILURES, Members, describe_failure
-from federation.applications.members.volumes import end_pods_of, rebind, restore_kept
+from federation.applications.members.volumes import end_pods_of, restore_kept
 from federation.applications.operations.context import Refusal
 from federation.applications.operations.deletions.objects import (
     in_restore_order,
@@ -37,7 +39,7 @@ from federation.applications.operations.deletions.objects import (
     stateful_set_claims,
     to_create,
 )
-from federation.applications.operations.deletions.record import Application, Deletion, Entry, Role
+from federation.applications.operations.deletions.record import Application, Deletion, Entry
 from federation.applications.state.data import ApplicationData
 from federation.membership.retention.kept_volumes import kept_objects
 from federation.placement.tenancy.author_rights import UNDOING_DELETION

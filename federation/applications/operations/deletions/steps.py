@@ -8,6 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from cluster.clock import monotonic, utc_now
+from cluster.data.deletions.entries import unpacked
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import AlreadyExists, Conflict
 from cluster.machinery.timestamps import format_micro_time
@@ -35,7 +36,6 @@ from federation.applications.operations.deletions.record import (
 from federation.applications.operations.deletions.restoring import Restoring
 from federation.applications.operations.table import DONE, Outcome
 from federation.applications.state.data import ApplicationData
-from federation.membership.retention.kept_objects import unpacked
 
 ATTEMPT_SECONDS, ATTEMPT_TIMEOUT = 1.0, 120.0
 OPTIONAL_WAIT = 120.0

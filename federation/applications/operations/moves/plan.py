@@ -127,6 +127,7 @@ async def check_clusters(findings: Findings, federation: ApiClient, request: Req
         "kube-system",
         "kube-public",
         "kube-node-lease",
+        "kube-deleted",
     ):
         raise Refused(f"namespace {request.namespace} belongs to its cluster")
     clusters = [await federation.get(CLUSTERS, name) for name in (request.source, request.target)]

@@ -7,13 +7,14 @@ import pytest
 
 from cluster.api.resources import CONFIG_MAPS, SECRETS
 from cluster.client.rest import get_or_none
+from cluster.data.deletions.entries import Role
 from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import Key
 from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.version import VERSION
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import PLACEMENTS, placement_name
-from federation.applications.operations.deletions.record import Application, Entry, Role, entry_secret
+from federation.applications.operations.deletions.record import Application, Entry, entry_secret
 from federation.applications.state.reading import read_data_state, read_schedule_placement
 from federation.controller_manager.default_roles import CLUSTER_ROLES, DEFAULT_ROLES
 from federation.errors import WrongInputError
