@@ -342,6 +342,7 @@ OF_DATA = (
         "held",
         ("Namespace held", "CopyHeld", ""),
         begin=[_provision(f"backup restore {CLUSTER} -n suspended --into held --repository=$RESTIC_REPOSITORY")],
+        repair=["delete backupschedule backup"],  # a restored schedule stays suspended, which is another problem
         unsent="a person has asked for the copy",
     ),
     Fault(
