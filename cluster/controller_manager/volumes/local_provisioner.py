@@ -52,6 +52,7 @@ from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
+from cluster.shell_quoting import shell_command
 
 RECHECK_INTERVAL = 60.0
 """Seconds between checks of a volume whose Node is not ready. The Node's recovery also triggers a check."""
@@ -69,6 +70,7 @@ _BY_HOST, _BY_HOME = "by-hostname", "by-home"
 class LocalProvisioner:
     def __init__(self, context: Context) -> None:
         self._client = context.client
+        self._cluster = context.settings.cluster_name
         self._disks = NodeDisks(context.client)
         self._events = context.events(LOCAL_PROVISIONER)
         self._claims = context.informers.of(CLAIMS)
@@ -341,9 +343,10 @@ class LocalProvisioner:
         if (survival := survival_of(claim)) and survival.complete_until:  # its condition says how to use the replica
             return Requeue(EVENT_REPEAT_INTERVAL)
         namespace, name = key_of(claim)
+        restore = shell_command("provision", "backup", "restore-lost", self._cluster)
         detail = (
             f"the data is on node {host_of_volume(volume)}, which is no longer in the cluster: add the node again. "
-            f"If its disk is lost, run `provision backup restore-lost`, or start without the data with "
+            f"If its disk is lost, run `{restore}`, or start without the data with "
             f"`kubectl delete pvc {name} -n {namespace}`"
         )
         self._events.record(claim, "Warning", "NodeOfVolumeGone", detail)

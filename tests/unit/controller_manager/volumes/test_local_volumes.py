@@ -265,6 +265,7 @@ def test_data_on_a_removed_node_is_kept_until_the_claim_is_deleted() -> None:
             await asyncio.sleep(10)
             assert claim(api, "data")["status"]["phase"] == "Bound"
             assert "kubectl delete pvc data -n default" in events(api)["NodeOfVolumeGone"]
+            assert "provision backup restore-lost kubernetes`" in events(api)["NodeOfVolumeGone"]
             await api.delete(CLAIMS, "default", "data")
             await settle(api)
         assert api.list(VOLUMES) == []
