@@ -2,7 +2,7 @@
 
 import itertools
 import statistics
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from tests.bench.figures import Figures
 
@@ -14,13 +14,16 @@ def alternate(candidates: Mapping[str, Callable[[], float]]) -> dict[str, list[f
     return {name: [each[name] for each in rounds] for name in candidates}
 
 
-def add_rounds(figures: Figures, what: str, results: Mapping[str, Sequence[float]], unit: str) -> None:
-    """Add each candidate's results, and their ratios to those of each earlier candidate in the same round."""
+def add_rounds(
+    figures: Figures, what: str, results: Mapping[str, Sequence[float]], unit: str, added: Collection[str] = ()
+) -> None:
+    """Add the results of each candidate that is not yet `added`, and their ratios to those of each earlier one."""
     for name, values in results.items():
-        add_range(figures, f"{what}, {name}", values, unit)
-    for earlier, later in itertools.combinations(results, 2):
-        ratios = [own / other for own, other in zip(results[later], results[earlier], strict=True)]
-        add_range(figures, f"{what}, {later} / {earlier}", ratios, "")
+        if name not in added:
+            add_range(figures, f"{what}, {name}", values, unit)
+            for earlier in itertools.takewhile(name.__ne__, results):
+                ratios = [own / other for own, other in zip(values, results[earlier], strict=True)]
+                add_range(figures, f"{what}, {name} / {earlier}", ratios, "")
 
 
 def add_range(figures: Figures, what: str, values: Sequence[float], unit: str) -> None:

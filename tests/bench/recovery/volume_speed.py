@@ -2,7 +2,7 @@
 Benchmark the classes `local`, `instant` and `replicated` at full speed, and a first copy against `btrfs send` over SSH.
 
 HANSE_GIGABYTES has the sizes of the small and the aged database, by default "0.3 5". These need 22 GB beyond the 15 %
-of the disk that kubelets keep free. HANSE_SECONDS is the length of a period, by default 6.
+of the disk that kubelets keep free. HANSE_SECONDS is the length of a period, by default 5.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ from tests.soak.replicated_database import CLAIM, Cluster, Database, wait_for
 NAME, CLASSES = "speed", ("local", "instant", "replicated")
 SOURCE, TARGET = f"{NAME}-2", f"{NAME}-3"
 """All Pods run on the first of the two workers."""
-SECONDS = int(os.environ.get("HANSE_SECONDS", "6"))
+SECONDS = int(os.environ.get("HANSE_SECONDS", "5"))
 _CLIENTS, _AGED_PAGES_PER_GB, _WRITER_CLAIM = 4, 64_000, "data-app-0"
 _SPEED = r"tps = ([\d.]+)"
 _TRANSACTION = r"""
@@ -45,7 +45,8 @@ BEGIN; UPDATE accounts SET balance = balance + 1 WHERE id = :row; INSERT INTO co
 """
 _AGEING = """
 use IO::Handle;
-($count, $table) = @ARGV; @names = grep -s, $table, glob "$table.*"; $pages += (-s) / 8192 for @names;
+($count, $table) = @ARGV; @names = $table; push @names, "$table." . @names while -s ("$table." . @names);
+$pages += (-s) / 8192 for @names;
 @files = map { open(my $file, "+<", $_) or die; $file } @names;
 for (1 .. $count) {
     $number = int rand $pages; ($file, $at) = ($files[$number >> 17], $number % 2**17 * 8192);
@@ -100,9 +101,10 @@ def measure_aged(figures: Figures, cluster: Cluster, gigabytes: float) -> None:
         wait_for(lambda: "yes" not in "".join(cluster.site.on_hosts(has_image)), "the images are gone")
         return _create(cluster, classes, gigabytes, int(gigabytes * _AGED_PAGES_PER_GB))
 
-    results = _commits(first := create(CLASSES[:2]))
+    what, results = f"{gigabytes:g} GB, aged: commits", _commits(first := create(CLASSES[:2]))
+    add_rounds(figures, what, results, "/s")
     _delete(*first)
-    add_rounds(figures, f"{gigabytes:g} GB, aged: commits", results | _commits(create(CLASSES[2:])), "/s")
+    add_rounds(figures, what, results | _commits(create(CLASSES[2:])), "/s", added=results)
     pauses = cluster.get("events", "-A", "--field-selector=reason=VolumeQuotasPaused")["items"]
     figures.add("pauses of the quotas", len(pauses), "")
 
@@ -112,6 +114,7 @@ def _create(cluster: Cluster, classes: Sequence[str], gigabytes: float, aged_pag
 
     def create(storage_class: str) -> Database:
         db = Database(cluster, storage_class).create(gigabytes, storage_class)
+        db.kubectl("annotate", "namespace", db.namespace, "backup.hanse.io/keep-deleted=0")
         size = f"{int(gigabytes * 1024) + 1537}Mi"  # at full speed, the log needs more room
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         db.kubectl("patch", "pvc", CLAIM, "--patch", json.dumps(patch))
