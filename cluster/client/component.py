@@ -7,7 +7,9 @@ upstream.
 """
 
 import argparse
+import asyncio
 import contextlib
+import importlib
 import logging
 import socket
 import sys
@@ -82,6 +84,15 @@ def parse_flags(parser: argparse.ArgumentParser, argv: Sequence[str]) -> argpars
 
 
 Background = Callable[[ApiClient], contextlib.AbstractAsyncContextManager[object]]
+
+
+async def load_for_leader(module: str) -> None:
+    """
+    Import a module that only the leader needs in memory, while its Lease is still renewed.
+
+    On a busy host the import can outlast the renew deadline, and every new leader would then lose the Lease again.
+    """
+    await asyncio.to_thread(importlib.import_module, module)
 
 
 def run_component(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cluster.api import versions
 from cluster.client import progress
-from cluster.client.component import add_bool, add_component_flags, parse_flags, run_component
+from cluster.client.component import add_bool, add_component_flags, load_for_leader, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.context import ManagerSettings
 from cluster.controller_manager.object_series import PATH, ObjectSeries
@@ -128,7 +128,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     series = ObjectSeries()
 
     async def lead(client: ApiClient) -> None:
-        from cluster.controller_manager.manager import run_controllers  # only a leader needs them in memory
+        await load_for_leader("cluster.controller_manager.manager")
+        from cluster.controller_manager.manager import run_controllers
 
         await run_controllers(
             client,

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from cluster.api import versions
-from cluster.client.component import add_component_flags, parse_flags, run_component
+from cluster.client.component import add_component_flags, load_for_leader, parse_flags, run_component
 from cluster.client.rest import ApiClient
 from cluster.scheduler.configuration import Configuration, read_configuration
 from cluster.scheduler.profile import DEFAULT_SCHEDULER
@@ -68,6 +68,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     versions.serve(options.emulated_version)
 
     async def lead(client: ApiClient) -> None:
+        await load_for_leader("cluster.scheduler.scheduler")
         from cluster.scheduler.scheduler import Scheduler
 
         await Scheduler(client, configuration).run()
