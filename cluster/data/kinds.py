@@ -32,6 +32,8 @@ EXCLUDE = f"{GROUP}/exclude"
 """Label that, set to "true", leaves an object or a claim out of backups."""
 SESSION = confinement.SESSION
 """Label of the Lease, the Pods and the NetworkPolicy of a running operation. Its value is the name of the Lease."""
+UNDELETING = "hanse-undelete"
+"""The Lease of a session in which a deleted claim that was still in use gets its volume back."""
 STANDBY = f"{GROUP}/standby"
 """Label, set to "true", and annotation with the BackupSchedule's name, of a standby's claims and of its record."""
 VOLUME_MOVE = f"{GROUP}/volume-move"

@@ -29,7 +29,7 @@ from cluster.data.deletions.entries import as_installed, is_uninstalled, secret_
 from cluster.data.deletions.records import NAMESPACE, Deletion, KeptObject, KeptVolume
 from cluster.data.deletions.volumes import POLICY_FIELD, holding_patch, rebind
 from cluster.data.errors import BackupError
-from cluster.data.kinds import CLAIMS, GROUP, SOURCE_UID, STANDBY, kind_of, title_of
+from cluster.data.kinds import CLAIMS, GROUP, SOURCE_UID, STANDBY, UNDELETING, kind_of, title_of
 from cluster.data.waiting import for_each, wait_until
 from cluster.machinery.objects import Object, annotations_of, is_being_deleted, is_ready, key_of, labels_of, name_of
 from cluster.machinery.patches import merge_patch
@@ -315,6 +315,7 @@ async def _restore_claims(client: ApiClient, namespace: str, plan: _ClaimPlan, r
     async with contextlib.AsyncExitStack() as stack:
         if names:
             report(f"Stopping {', '.join(map(title_of, workloads)) or 'no workload'} to free {', '.join(names)}")
+            await stack.enter_async_context(open_session(client, namespace, UNDELETING))  # for a federation
             await (await stack.enter_async_context(open_session(client, namespace))).stop(workloads)
             await wait_until_unused(client, namespace, names)
         for live in plan.in_the_way:

@@ -6,11 +6,12 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from cluster.api.gateway_api.kinds import HTTP_ROUTES
-from cluster.api.resources import NODES, PODS, SECRETS
+from cluster.api.resources import LEASES, NODES, PODS, SECRETS
+from cluster.client.rest import get_or_none
 from cluster.clock import monotonic
 from cluster.data.applications.selection import list_all
 from cluster.data.backups.history.continuity import Break
-from cluster.data.kinds import SCHEDULES, WORKLOADS
+from cluster.data.kinds import SCHEDULES, UNDELETING, WORKLOADS
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import parse_time
@@ -82,9 +83,12 @@ class ReadSource(Job):
                 return CLAIMS_SECONDS
             async with asyncio.timeout(READ_TIMEOUT):
                 source = await self._read_and_unmark(state, situation)
-                if (source.lost or source.undeleted) and self.is_routine:  # this can start a failover
+                if source.lost or (source.undeleted and self.is_routine):  # this can start a failover
                     self.is_routine = False
+                    was_undeleting = await self._is_undeleting()
                     source = await self._read_and_unmark(state, situation)
+                    if source.lost and (was_undeleting or await self._is_undeleting()):
+                        source = replace(source, lost=())
         except FAILURES as error:
             self._unreadable_since = self._unreadable_since or monotonic()
             source = _as_reported(state, situation, describe_failure(error))
@@ -100,6 +104,10 @@ class ReadSource(Job):
         )
         is_starting = any(operation.is_starting for operation in situation.operations)
         return max(TICK, shared_pause(len(self.data.operations))) if is_starting else CLAIMS_SECONDS
+
+    async def _is_undeleting(self) -> bool:
+        """A claim whose deletion the member undoes is missing for a moment. A failover would lack its last writes."""
+        return await get_or_none(self.member, LEASES, UNDELETING, self.key.namespace) is not None
 
     async def _read_and_unmark(self, state: DataState, situation: Situation) -> Source:
         """Read the application, and remove the marks of an earlier or a canceled failover."""

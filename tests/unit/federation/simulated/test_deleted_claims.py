@@ -5,11 +5,18 @@ import contextlib
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
-from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS
+from cluster.api.resources import DEPLOYMENTS, NAMESPACES, PODS, SECRETS
+from cluster.clock import utc_now
+from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.backups.history.lines import last_reported
+from cluster.data.deletions import records, undo as member_undo
+from cluster.data.deletions.entries import Role
+from cluster.data.deletions.volumes import holding_patch
 from cluster.data.kinds import CLAIMS, SCHEDULES
 from cluster.machinery.objects import name_of
+from cluster.machinery.timestamps import format_micro_time
 from federation.applications.operations.context import Context
 from federation.applications.operations.deletions.controller import DeletionController
 from federation.applications.operations.deletions.restoring import Restoring
@@ -484,3 +491,60 @@ async def test_a_restore_takes_a_reinstalled_claim_from_the_standby_if_its_delet
 
     assert status["cluster"] == "west"
     assert len(set(deleted).difference(app.west.numbers("files"))) <= 5
+
+
+async def delete_in_member(app):
+    """These members keep no deletions, so this records the claim and holds its volume."""
+    member, claim = (
+        app.history.commands.members["east"],
+        {**app.east.claim(CLAIM), "apiVersion": "v1", "kind": CLAIMS.kind},
+    )
+    volume, namespace = await member.get(VOLUMES, claim["spec"]["volumeName"]), await member.get(NAMESPACES, NAMESPACE)
+    where = CLAIM, NAMESPACE, namespace["metadata"]["uid"], format_micro_time(utc_now())
+    entry = records.KeptObject(claim["metadata"]["uid"], "v1", CLAIMS.kind, CLAIMS.plural, *where, Role.DATA)
+    await member.create(NAMESPACES, {"metadata": {"name": records.NAMESPACE}})
+    await member.create(SECRETS, records.entry_secret(replace(entry, volume=name_of(volume)), claim))
+    await member.patch(VOLUMES, name_of(volume), holding_patch(volume))
+    await member.delete(CLAIMS, CLAIM, namespace=NAMESPACE)
+    return member
+
+
+async def undo_in(member, **options):
+    return await member_undo.undo(member, await member_undo.find_deletion(member, NAMESPACE, "last"), print, **options)
+
+
+@long_run
+@pytest.mark.parametrize("workloads", [WITH_CLAIM, (manifests.stateful_set(NAME),)], ids=["claim", "template"])
+def test_a_member_undoes_the_deletion_of_a_claim_that_is_still_in_use(tmp_path, workloads):
+    @protected(*workloads, warmStandby={})
+    async def live(app, before):
+        await app.until(lambda status: (status["standby"] or {}).get("time"))
+        member = await delete_in_member(app)
+        await asyncio.sleep(60)
+        assert (await undo_in(member)).notes == []
+        await asyncio.sleep(90)
+        await assert_has_only_writes_from(0, app)
+
+    live(tmp_path)
+
+
+@long_run
+@pytest.mark.parametrize("workloads", [WITH_CLAIM, (manifests.stateful_set(NAME),)], ids=["claim", "template"])
+def test_a_member_gets_the_last_writes_back_after_its_deleted_claim_has_caused_a_failover(tmp_path, workloads):
+    @protected(*workloads, warmStandby={})
+    async def live(app, before):
+        await app.until(lambda status: (status["standby"] or {}).get("time"))
+        volume = app.east.claim(CLAIM)["spec"]["volumeName"]
+        member, written = await delete_in_member(app), app.east.volume
+        await member.delete_collection(PODS, namespace=NAMESPACE)
+        await app.runs_in(app.west, before)
+        await asyncio.sleep(60)
+        await undo_in(member, overwrite=True)
+        await asyncio.sleep(90)
+        await app.protected()
+        assert app.west.has_database
+        claims = app.east.member.objects(CLAIMS, NAMESPACE)
+        [kept] = (claim for claim in claims if claim["spec"].get("volumeName") == volume)
+        assert app.east.numbers(name_of(kept))[: len(written)] == written
+
+    live(tmp_path)
