@@ -340,7 +340,7 @@ POOL = {
     "replicated-window": _soak(25, "replicated_window", on_hosts=True),
     "replicated-member": _soak(12, "replicated_member", on_hosts=True),
     "outage-histories": _soak(12, "outage_histories"),
-    "deletion-histories": _soak(5, "deletion_histories", "kept_volumes"),
+    "deletion-histories": _soak(12, "deletion_histories", "kept_volumes"),
     "undone-deletions": _soak(8, "undone_deletions", on_hosts=True),
     "replicated-histories": _soak(10, "replica_faults"),
     "replicated-commands": _soak(4, "replicated_operator_histories", "replicated_failovers"),

@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import ApiError
 from tests.copies.sites import MIB, running_site, sh
 from tests.waiting import until
 
-pytestmark = pytest.mark.timeout(400)
+pytestmark = pytest.mark.timeout(500)
 CASES = [("ext4", Backing.DIRECTORY), ("ext4", Backing.BTRFS), ("btrfs", Backing.BTRFS)]
 
 
@@ -52,7 +52,7 @@ async def test_kept_files_give_way_before_the_disk_is_short(tmp_path, file_syste
             free = os.statvfs(site.root).f_bavail
             return not old.exists() and free > disk.f_blocks * 14 // 100
 
-        await until(has_given_way, "the oldest volume has given way", 100, interval=0.3)
+        await until(has_given_way, "the oldest volume has given way", 280, interval=0.3)
         await asyncio.sleep(11)
         assert new.stat().st_size == 400 * MIB
 

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import errno
 import logging
+import math
 import os
 import time
 from collections.abc import Callable
@@ -31,7 +32,7 @@ from cluster.kubelet.volumes.inventory import Inventory
 from cluster.kubelet.volumes.kept_volumes import KeptVolumes
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked, reserved_bytes
 from cluster.kubelet.volumes.local_images import grow_image, make_image
-from cluster.kubelet.volumes.local_usage import KEPT, RETAINED, LocalUsage, in_units
+from cluster.kubelet.volumes.local_usage import KEPT, RETAINED, Disk, LocalUsage, in_units
 from cluster.kubelet.volumes.mounts import kernel_lacks
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse, VolumeError
@@ -48,7 +49,8 @@ CHECK_SECONDS = 10.0
 BTRFS_RETRY_SECONDS = 600.0
 """How long the node offers no Btrfs volumes after it could not create their image."""
 _REMOVED_NAMES = 2000
-_FREEING_SECONDS = 30.0
+_FREEING_SECONDS, _SHRINKING_SECONDS = 30.0, 300.0
+_IMAGE_OVERHEAD = 2**30
 _FREE_INODES = 7
 """The percentage of inodes below which kept volumes give way. Pods are evicted below 5."""
 
@@ -85,8 +87,8 @@ class LocalDirectories:
         self._store, self._pool = self.btrfs.store, self.btrfs.store.pool
         self.inventory = Inventory(root, self._store, inventory_file)
         self._kept, self.btrfs.make_room = KeptVolumes(self.usage), self._make_room
-        self._freeing = (0.0, 0)
-        """Until when Btrfs may need to free the space of the kept volumes that gave way, and their bytes."""
+        self._freeing = (-math.inf, 0)
+        """When a kept Btrfs volume last gave way, and the bytes of those that did so recently."""
         self._btrfs_failure = (0.0, "")
         """Until when no Btrfs volume is offered, and why."""
         self._copies: dict[str, asyncio.Task[None]] = {}
@@ -290,17 +292,24 @@ class LocalDirectories:
 
     def _make_room(self) -> bool:
         """Return whether room is being freed."""
-        is_freeing = monotonic() < self._freeing[0]
         if not self._kept.sizes():
-            return is_freeing
-        lacking, space = self.usage.disk().lacking, self.btrfs.space
+            return monotonic() < self._freeing[0] + _FREEING_SECONDS
+        disk, space = self.usage.disk(), self.btrfs.space
+        freeing, lacking = self._being_freed(disk), disk.lacking
         if self._pool.open() and not self._pool.mover.is_active and (space.spare() < 0 or space.is_short()):
             space.fit()
             lacking = max(lacking, -space.spare(), int(space.is_short())) if self._pool.open() else lacking
         inodes = os.statvfs(self._root)
         lacks_inodes = inodes.f_favail < inodes.f_files * _FREE_INODES // 100
-        lacking -= self._freeing[1] if is_freeing else 0
-        return self._give_way(max(lacking, int(lacks_inodes))) > 0 or is_freeing
+        if freeing and lacking > 0 and self._pool.open() and not self._pool.mover.is_active:
+            self._store.free_space()  # Btrfs shows the space only after its next commit
+        return self._give_way(max(lacking - freeing, int(lacks_inodes))) > 0 or freeing > 0
+
+    def _being_freed(self, disk: Disk) -> int:
+        """Return the bytes that have given way, and may not be free yet. An image can take minutes to shrink."""
+        since, size = self._freeing
+        may_shrink = not self._pool.is_native and disk.free > disk.threshold
+        return size if monotonic() < since + (_SHRINKING_SECONDS if may_shrink else _FREEING_SECONDS) else 0
 
     def _give_way(self, lacking: int) -> int:
         """Delete the oldest kept volumes until that frees these bytes, and return what it frees."""
@@ -314,8 +323,7 @@ class LocalDirectories:
             freed += max(size, 1)
             if is_btrfs:
                 self._store.free_space()
-                until, before = self._freeing
-                self._freeing = monotonic() + _FREEING_SECONDS, size + (before if monotonic() < until else 0)
+                self._freeing = monotonic(), size + self._being_freed(self.usage.disk())
             else:
                 self._remove_deleted()
         return freed
@@ -351,6 +359,8 @@ class LocalDirectories:
         kept = self._kept.sizes()
         total, in_btrfs = sum(kept.values()), sum(size for name, size in kept.items() if self.usage.is_btrfs(name))
         for_btrfs = total if capacity.btrfs else in_btrfs + (total - in_btrfs) * 4 // 5
+        if kept and not capacity.btrfs and self.usage.reserved_in_btrfs().keys() <= kept.keys():
+            total += min(max(self._pool.size - in_btrfs, 0), _IMAGE_OVERHEAD)  # the image goes with its last volume
         return capacity._replace(
             available=capacity.available + total,
             available_for_btrfs=capacity.available_for_btrfs + for_btrfs,
