@@ -7,7 +7,6 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster.kubelet.volumes.loop_devices import device_of
 from cluster.kubelet.volumes.mounts import mounts_below
 from cluster.process.file_trees import opened_directory
 from tests.waiting import eventually
@@ -33,8 +32,7 @@ def cut_power(image: Path, point: Path) -> None:
     with opened_directory(point) as directory:
         fcntl.ioctl(directory, _SHUT_DOWN, _WITHOUT_JOURNAL_FLUSH)
     _unmount(point)
-    # A process that is still exiting, or a new mount namespace, keeps the file system. `mount` would use it again.
-    eventually(lambda: device_of(image) is None, "the kernel has released the disk")
+    _wait_until_detached(image)  # otherwise `mount` would use the old file system again
     _mount(image, point)
 
 
@@ -43,5 +41,18 @@ def _mount(image: Path, point: Path) -> None:
 
 
 def _unmount(point: Path) -> None:
-    for each in dict.fromkeys([*mounts_below(point), str(point)]):
-        subprocess.run(["umount", each], check=True)
+    for each in mounts_below(point):
+        if each != str(point):
+            subprocess.run(["umount", each], check=True)
+    _wait_until_detached(point)
+    subprocess.run(["umount", point], check=True)
+
+
+def _wait_until_detached(path: Path) -> None:
+    """Wait until no loop device has a file at or below `path`. A machine that boots keeps all mounts for a moment."""
+
+    def is_detached() -> bool:
+        files = subprocess.check_output(["losetup", "--noheadings", "--output=BACK-FILE"], text=True)
+        return not any(Path(file.strip()).is_relative_to(path) for file in files.splitlines())
+
+    eventually(is_detached, f"no loop device uses {path}")
