@@ -16,7 +16,7 @@ BOUNDED_OTHERWISE = {
         Remote._tls Health._results _Series.totals WebhookClient._sessions MetricsSum._families Informer._indexes _seen
         ServerPool._sessions _open Context._recorders ControllerCredentials._clients ControllerCredentials._tokens
         CertificateManager._warned_at QosCgroups._applied NodeApi._next_report _LOGINS Channel._blocks
-        Admission._forbidden WatchedNftables._next_precaution _FAILURES
+        Admission._forbidden WatchedNftables._next_precaution _FAILURES Compression._seconds
     """,
     "it lives for one request, computation or Pod, or is emptied in each round": """
         SchemaTypes._named PodReferences.by_resource Ports._tried Tally.awaiting Budgets._used Rules.elements
