@@ -139,7 +139,8 @@ def test_the_plan_of_a_pool_says_what_happens_to_a_replicated_claim(tmp_path):
     with simulated_site(tmp_path / "site", makes_machines=True) as site:
         team = run_history(site, 1, [Step("add_database")], size=(1, 0))
         team.succeed("pools", "add", team.cluster, "extra", "--nodes=1")
-        moved = team.succeed("nodes", "move-volume", team.cluster, *team.claims, "--storage-class=replicated")
+        arguments = "nodes", "move-volume", team.cluster, *team.claims, "--storage-class=replicated", "--yes"
+        moved = site.provision(team.operator, arguments)
         assert "Leave a manifest that names no class" in moved.stdout, "naming it would break `helm rollback`"
 
         plan = team.succeed("pools", "remove", team.cluster, "extra", "--dry-run").stdout
