@@ -46,8 +46,9 @@ class ClaimPlan:
     """Why no backup has it."""
     is_local_copy: bool = False
     """Whether its kubelet takes instant copies, which a warm standby needs."""
-    snapshot_bytes: int = 0
-    """Its size, if its driver takes snapshots. Each backup reads a whole clone."""
+    size: int = 0
+    is_cloned: bool = False
+    """Whether its driver takes snapshots. Each backup then reads a whole clone."""
     problem: str = ""
     """Why it can be copied at one instant neither by its kubelet nor by its driver."""
     downtime: str = ""
@@ -85,7 +86,8 @@ async def plan_claims(member: ApiClient, application: Application) -> list[Claim
             replaced_class=annotations_of(claim).get(REPLACED_CLASS, ""),
             omitted=omitted.get(name, ""),
             is_local_copy=name in found.local or future.get(name) == "",
-            snapshot_bytes=requested_bytes(claim) if name in cloned else 0,
+            size=requested_bytes(claim),
+            is_cloned=name in cloned,
             problem=problems.get(name, ""),
             is_shared=is_shared(claim),
         )

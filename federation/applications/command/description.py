@@ -99,6 +99,8 @@ def _steps(plan: Plan) -> Iterator[str]:
         yield "Restore the settings of the ServiceAccount default with the data. Keep changing it in the member."
     if plan.is_warm and "warmStandby" in data:
         yield "Keep a warm standby, with recovery points."
+        if gibibytes := sum(claim.size for claim in plan.claims if not claim.omitted) / 2**30:
+            yield f"Reserve {gibibytes:,.1f} GiB in the standby. With the points, each site can take three times that."
     if data.get("fencing"):
         yield "Stop the application in a site that is cut off, before another one starts it."
     if data.get("timers") == FROM_OBJECTIVE:

@@ -207,7 +207,7 @@ async def make_plan(federation: Federation, options: Options, converter: Convert
             limits[-1] = f"There is no drill, because it would not start {', '.join(operated)}. --check adds one."
             chosen = replace(options, drills=False)
     saving, before = plan_saving(takeover, stored.schedule, workloads), _earlier_settings(name, stored, repository)
-    takes_snapshots = allows_snapshots and any(claim.snapshot_bytes for claim in copied)
+    takes_snapshots = allows_snapshots and any(claim.is_cloned for claim in copied)
     clusters = objects.named_clusters(stored.policy) if keeps_clusters else clusters
     protection = msgspec.structs.replace(
         with_options(before, chosen, check, is_new=not objects.data_of(stored.policy), takes_snapshots=takes_snapshots),

@@ -44,9 +44,9 @@ def snapshot_limits(spec: Object, claims: Sequence[ClaimPlan], primary: str, sta
     except BackupError as error:
         yield f"No backup is taken, because {error.why}."
         return
-    cloned = [claim for claim in claims if claim.snapshot_bytes]
+    cloned = [claim for claim in claims if claim.is_cloned]
     if cloned:
-        gibibytes = sum(claim.snapshot_bytes for claim in cloned) * (dt.timedelta(days=1) / interval) / 2**30
+        gibibytes = sum(claim.size for claim in cloned) * (dt.timedelta(days=1) / interval) / 2**30
         yield (
             f"Each backup creates a snapshot and a temporary volume for {', '.join(claim.name for claim in cloned)}, "
             f"and reads all files: up to {gibibytes:,.1f} GiB a day. --max-loss changes the interval."

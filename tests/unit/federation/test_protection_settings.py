@@ -70,7 +70,7 @@ def test_backups_from_snapshots_are_hourly_unless_a_limit_or_an_earlier_run_has_
     ],
 )
 def test_the_plan_states_what_snapshots_cost(schedule, size, expected):
-    claims = [ClaimPlan(name="data", storage_class="disks", snapshot_bytes=size * 2**30)]
+    claims = [ClaimPlan(name="data", storage_class="disks", size=size * 2**30, is_cloned=bool(size))]
     lines = snapshot_limits({"schedule": schedule}, claims, "east", ["west"])
     assert all(part in line for part, line in zip(expected, lines, strict=True))
 

@@ -327,3 +327,4 @@ async def test_a_plan_knows_the_receivers_of_the_whole_group_and_names_no_shadow
     plan = str(await (await protector(app.history, lines := [])).preview(options)) + str(lines)
 
     assert [text for text in ("No receiver", "ReplicaSet") if text in plan] == []
+    assert "GiB in the standby" in plan
