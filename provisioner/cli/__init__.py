@@ -75,7 +75,9 @@ COMMANDS = {
     ),
     "etcd": LazyCommand("provisioner.cli.etcd:etcd", "Manage etcd: health, backup (snapshots) and restore.", _RESTORE),
     "backup": LazyCommand(
-        "provisioner.cli.backup.commands:backup", "Back up and restore applications and their data.", _RESTORE
+        "provisioner.cli.backup.commands:backup",
+        "Back up and restore applications and their data, or undo a deletion.",
+        _RESTORE,
     ),
     "state": LazyCommand(
         "provisioner.cli.state:state", "Export, import or share a cluster's state and keys.", _RESTORE
