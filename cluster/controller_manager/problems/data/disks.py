@@ -17,7 +17,7 @@ from cluster.controller_manager.problems.observed import Check, Observed
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.data.applications.contents import is_lost
 from cluster.data.kinds import MANAGED
-from cluster.machinery.objects import Object, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, is_ready, key_of, labels_of, name_of
 from cluster.machinery.quantity import BINARY_SI, format_quantity, parse_quantity
 from cluster.problems import Problem, Ref, Severity
 from cluster.shell_quoting import shell_command
@@ -37,6 +37,8 @@ def _find(observed: Observed) -> Iterator[Problem]:
             if (claim := _claim_of(observed, node, report)) is not None:
                 if not is_lost(claim):
                     yield _of_claim(observed, name_of(node), claim, report, None)
+                continue
+            if report.reason in _TOO_SMALL and not is_ready(node):  # its replica has taken over, or its claim is gone
                 continue
             yield (disk := _of_disk(observed, name_of(node), report))
             if not report.volume and report.reason in _WHOLE_DISK:

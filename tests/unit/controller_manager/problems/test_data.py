@@ -89,6 +89,10 @@ def test_a_kubelet_speaks_only_for_the_claims_on_its_own_node(is_local: bool) ->
     assert [each.about for each in other] == [Ref("Volume", name="pvc-db")]
 
 
+def test_a_dead_nodes_report_of_a_full_claim_ends_when_the_claim_has_left() -> None:
+    assert found(node(), node(FULL, name="n2", is_ready=False), *local(), POD, schedule()) == []
+
+
 def test_an_unknown_volume_is_shown_but_never_sent() -> None:
     [problem] = found(node(VolumeProblem(Reason.VOLUME_UNKNOWN, "it is not in the API", "pvc-9")))
 
