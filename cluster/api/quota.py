@@ -8,7 +8,7 @@ import datetime
 from collections.abc import Iterable, Mapping
 
 from cluster.api.pod_totals import add, containers_total, raise_to
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, condition_of
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time
 
@@ -25,6 +25,8 @@ BARE_COUNTS = frozenset({"replicationcontrollers", "resourcequotas", "secrets", 
 POD_COMPUTE = ("cpu", "memory", "ephemeral-storage")
 SHARED_STORAGE = "local.hanse.io/shared-storage"
 """Among the `allocatedResources` in a claim's status, which tenants cannot write: the size that is not counted."""
+NODE_LOST = "NodeLost"
+"""The reason of the condition Ready with which a Pod needs a stand-in. A kubelet that returns overwrites it."""
 
 
 def usage_of(qualified: str, obj: Object, now: datetime.datetime | None = None) -> Usage:
@@ -34,8 +36,11 @@ def usage_of(qualified: str, obj: Object, now: datetime.datetime | None = None) 
     Args:
         qualified: The resource, such as `pods` or `deployments.apps`.
         obj: The object as stored.
-        now: If given, Pods past their deletion grace period (e.g. on a lost node) use no compute resources.
+        now: If given, Pods past their deletion grace period (e.g. on a lost node) use no compute resources. Those
+            that need a stand-in use nothing, or it would take the quota of another Pod from the same node.
     """
+    if qualified == "pods" and now is not None and is_lost(obj):
+        return {}
     usage: Usage = {f"count/{qualified}": ONE}
     if qualified == "pods":
         usage.update({} if now is not None and _is_overdue(obj, now) else _pod_usage(obj))
@@ -81,6 +86,12 @@ def missing_compute(hard: Iterable[str], pod: Object) -> dict[str, list[str]]:
 def is_terminal(pod: Object) -> bool:
     """Return whether a Pod has terminated and therefore uses no resources."""
     return (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded")
+
+
+def is_lost(pod: Object) -> bool:
+    """Return whether a Pod is on a dead node, and needs a stand-in."""
+    ready = condition_of(pod, "Ready")
+    return ready.get("status") == "False" and ready.get("reason") == NODE_LOST
 
 
 def _is_overdue(pod: Object, now: datetime.datetime) -> bool:

@@ -15,6 +15,7 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.heartbeats import Heartbeats
 from cluster.machinery.objects import Object, key_of, name_of
+from cluster.machinery.quantity import parse_quantity
 
 CATCH_UP = 1.0
 """Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
@@ -164,7 +165,10 @@ def retry_refused_pods(controller: Controller, context: Context) -> None:
             controller.queue.retry_namespace(name_of(new))
 
     def quota_updated(old: Object, new: Object) -> None:
-        if (old.get("status") or {}).get("hard") != (new.get("status") or {}).get("hard"):
+        before, after = old.get("status") or {}, new.get("status") or {}
+        used, now_used = before.get("used") or {}, after.get("used") or {}
+        is_freed = any(parse_quantity(now_used.get(name, "0")) < parse_quantity(used[name]) for name in used)
+        if is_freed or before.get("hard") != after.get("hard"):
             retry(new)
 
     context.informers.of(NAMESPACES).add_handler(on_update=namespace_updated)

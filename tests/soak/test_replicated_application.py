@@ -145,7 +145,7 @@ def test_the_application_serves_after_the_death_of_the_node_that_has_everything(
     survive(db, node)
 
 
-def test_a_full_quota_does_not_count_the_writes_that_a_returning_node_keeps(db):
+def test_a_full_quota_counts_neither_a_lost_front_end_nor_the_writes_that_a_returning_node_keeps(db):
     def used() -> str:
         return db.cluster.get("quota", "full", "-n", db.namespace)["status"].get("used", {}).get("requests.storage")
 
@@ -153,13 +153,16 @@ def test_a_full_quota_does_not_count_the_writes_that_a_returning_node_keeps(db):
     size = sum(
         Quantity.parse(claim["spec"]["resources"]["requests"]["storage"]).value for claim in claims(db, retained=False)
     )
-    db.kubectl("create", "quota", "full", f"--hard=requests.storage={size}")
+    gather_on(db, db.pod_node, "web")
+    db.kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    db.kubectl("create", "quota", "full", f"--hard=requests.storage={size},pods={len(APPS)}")
     before = len(claims(db, retained=True))
     with db.writing(*db.cluster.site.addresses):
         survive(db, db.pod_node)
     wait_for(lambda: len(claims(db, retained=True)) > before, "the last writes are in a retained claim")
     wait_until_well(db)
     wait_for(lambda: Quantity.parse(used() or "0").value == size, "the quota counts only the application's claims")
+    db.kubectl("delete", "quota", "full")
 
 
 def test_the_application_serves_after_the_death_of_a_node_with_only_its_front_end(db):

@@ -12,6 +12,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 
+from cluster.api.quota import NODE_LOST, is_lost
 from cluster.api.resources import NODES, PODS, REPLICA_SETS, named
 from cluster.api.storage.classes import LOCAL_PROVISIONER
 from cluster.clock import monotonic, utc_now
@@ -20,7 +21,6 @@ from cluster.controller_manager.nodes.node_lifecycle import UNREACHABLE
 from cluster.controller_manager.pod_disruption import patch_pod_status, pod_condition
 from cluster.controller_manager.replicas.lookout import Lookout
 from cluster.controller_manager.volumes.local_volumes import has_kubelet
-from cluster.controller_manager.workloads.stand_ins import NODE_LOST, is_lost
 from cluster.data.replicas.departures import SILENT_TAINT, is_arriving, is_dead, may_leave, without_silent_taint
 from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group

@@ -7,11 +7,9 @@ The node may only be cut off, or restart. So its Pods are not deleted, and keep 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from cluster.controller_manager.pods import condition
+from cluster.api.quota import is_lost
 from cluster.machinery.objects import Object, annotations_of, is_ready
 
-NODE_LOST = "NodeLost"
-"""The reason of the condition Ready with which a Pod needs a stand-in. A kubelet that returns overwrites it."""
 STANDS_IN_FOR = "hanse.io/stands-in-for"
 """Annotation of a Pod: the UID of another one. Once that is deleted, this one is an ordinary replica."""
 
@@ -33,11 +31,6 @@ class Replica(NamedTuple):
         """Yield the stand-ins that are no longer needed. A ready one stays until the Pod is ready again."""
         serving = self.serving
         return (each for each in self.stand_ins if each is not serving and not is_lost(serving))
-
-
-def is_lost(pod: Object) -> bool:
-    ready = condition(pod, "Ready") or {}
-    return ready.get("status") == "False" and ready.get("reason") == NODE_LOST
 
 
 def replicas_of(pods: Sequence[Object]) -> list[Replica]:

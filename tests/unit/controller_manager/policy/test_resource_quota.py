@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
-from cluster.api.resources import CONFIG_MAPS
+from cluster.api.quota import NODE_LOST
+from cluster.api.resources import CONFIG_MAPS, PODS
 from cluster.controller_manager.policy.resource_quota import QUOTAS, counted_kinds, used_of
 from tests.fakes import virtual_time
 from tests.fakes.controller_world import managed, settle
-from tests.fakes.memory_api import MemoryApi
+from tests.fakes.memory_api import MemoryApi, MemoryClient
 
 
 @pytest.mark.parametrize(
@@ -32,7 +33,7 @@ def test_quota_keys_determine_the_counted_kinds(hard: list[str], kinds: set[str]
 
 
 def pod(cpu: str, phase: str = "Running", **spec: Any) -> dict[str, Any]:
-    containers = [{"name": "main", "resources": {"requests": {"cpu": cpu}} if cpu else {}}]
+    containers = [{"name": "main", "image": "main", "resources": {"requests": {"cpu": cpu}} if cpu else {}}]
     return {"metadata": {"name": "p"}, "spec": {"containers": containers, **spec}, "status": {"phase": phase}}
 
 
@@ -92,6 +93,22 @@ def test_pods_stuck_terminating_release_their_quota() -> None:
         ]
 
     assert (used(30), used(31)) == ("1", "0")
+
+
+def test_a_pod_on_a_dead_node_leaves_its_quota_to_its_stand_in_until_it_returns() -> None:
+    async def play() -> None:
+        api, metadata = MemoryApi(), {"name": "a", "namespace": "default"}
+        await api.create(PODS, pod("1") | {"metadata": metadata})
+        hard = dict.fromkeys(("pods", "count/pods", "requests.cpu"), "1")
+        await api.create(QUOTAS, {"metadata": metadata, "spec": {"hard": hard}})
+        async with managed(api, "resourcequota-controller"):
+            for status, reason, used in (("True", "", "1"), ("False", NODE_LOST, "0"), ("False", "", "1")):
+                change = {"status": {"conditions": [{"type": "Ready", "status": status, "reason": reason}]}}
+                await MemoryClient(api).patch(PODS, "a", change, namespace="default", subresource="status")
+                await asyncio.sleep(2)
+                assert api.get(QUOTAS, "default", "a")["status"]["used"] == dict.fromkeys(hard, used)
+
+    virtual_time.run(play())
 
 
 def test_uncountable_resources_are_omitted_from_usage() -> None:

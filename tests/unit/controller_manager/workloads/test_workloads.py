@@ -407,6 +407,25 @@ def test_rejected_replica_set_is_reported() -> None:
     assert reported["message"].endswith("exceeded quota: sets")
 
 
+@pytest.mark.parametrize("kind", [resources.REPLICA_SETS, STATEFUL_SETS], ids=lambda kind: kind.kind)
+def test_a_refused_pod_is_created_as_soon_as_another_one_frees_the_quota(kind: Resource) -> None:
+    async def play() -> None:
+        api, other = MemoryApi(admission=True), workload("other")
+        await api.create(resources.NAMESPACES, {"metadata": {"name": "default"}})
+        await api.create(resources.PODS, other | {"spec": other["spec"]["template"]["spec"]})
+        await api.create(resources.named("resourcequotas"), other | {"spec": {"hard": {"pods": "1"}}})
+        async with managed(api, "resourcequota-controller,replicaset-controller,statefulset-controller"):
+            await asyncio.sleep(1)
+            await api.create(kind, workload("web"))
+            await asyncio.sleep(400)
+            assert names(api.list(resources.PODS)) == ["other"]
+            await api.delete(resources.PODS, "default", "other")
+            await asyncio.sleep(2)
+            assert [name[:3] for name in names(api.list(resources.PODS))] == ["web"]
+
+    virtual_time.run(play())
+
+
 def test_stalled_rollout_exceeds_its_deadline() -> None:
     async def play() -> Object:
         api = MemoryApi()
