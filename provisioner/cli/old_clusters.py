@@ -9,7 +9,7 @@ from provisioner.state import ClusterHome
 
 _INSPECT = (
     *("backup list", "certs status", "diagnose", "etcd status", "grafana", "inventory", "kubeconfig", "notify test"),
-    *("pools list", "preflight", "status", "ui", "verify"),
+    *("pools list", "preflight", "status", "ui", "verify", "backup fetch", "backup files"),
 )
 _BACK_UP = ("backup", "backup create", "backup schedule", "etcd recovery-key", "etcd snapshot")
 _STATE = tuple(f"state {verb}" for verb in ("attach", "detach", "export", "import", "recover", "share", "unlock"))

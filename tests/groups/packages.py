@@ -7,7 +7,7 @@ has no entry, or if a group is in none.
 
 _API = "quick-apiserver apiserver properties invalid-manifests long-lists fuzzing"
 _CUTS_OF_DATA = "power-cuts-of-data power-cuts-of-data-backup power-cuts-of-data-conversion"
-_COPIES = f"instant-copies instant-backups volume-space full-claims {_CUTS_OF_DATA}"
+_COPIES = f"instant-copies instant-backups single-files volume-space full-claims {_CUTS_OF_DATA}"
 _FEDERATION = "quick-federation federation simulated-federations"
 _LEASES = "simulated-leases simulated-data fencing lease-guard guest-lease-guard short-timers operator-fencing"
 _NODE = "quick-node node-comparison node-services"
@@ -23,6 +23,7 @@ _GROUPS = {
     "cluster/data/": "data-histories data-safeguards",
     "cluster/data/backups/": "buckets backup-requests rebuild-with-data going-back",
     "cluster/data/copies/": _COPIES,
+    "cluster/data/files/": "single-files",
     "cluster/data/drills/": "simulated-protection drills-and-replicas drill-names",
     "cluster/data/buckets/": "buckets versioned-buckets emptied-bucket",
     "cluster/cli_support/": "quick-provisioner quick-federation",

@@ -269,6 +269,7 @@ POOL = {
     "autoscaling": _machines(10, "8_autoscaler"),
     "rebuild-with-data": _machines(5, "8_rebuild_with_data"),
     "instant-backups": _machines(2, "8_instant_copies"),
+    "single-files": _machines(4, "8_files"),
     "federation-take-over": _machines(8, "8_federation_take_over"),
     "federation-rebuild": _machines(10, "8_federation_rebuild"),
     "federation-released": _machines(20, "8_federation_released"),

@@ -32,11 +32,12 @@ IN_A_MEMBER = "tests/soak/test_member_upkeep.py"
 NOT_IN_A_MEMBER = {
     "it changes no cluster": (
         "backup list", "certs status", "diagnose", "etcd recovery-key", "etcd status", "grafana", "inventory",
-        "kubeconfig", "notify test", "pools list", "preflight", "runbook show", "status", "ui",
+        "kubeconfig", "notify test", "pools list", "preflight", "runbook show", "status", "ui", "backup files",
     ),
     "it changes only the operator's machine or a bucket": (
         "backup delete", "backup rewind", "bundle export", "bundle import", "images export-agent", "nodes accept-key",
         "state attach", "state detach", "state export", "state import", "state recover", "state share", "state unlock",
+        "backup fetch",
     ),
     "it is a loss, or it follows one": ("adopt", "backup restore-lost", "destroy", "machines kill", "machines start"),
     "it stops the application, or replaces its data, on request": ("backup restore", "nodes move-volume"),

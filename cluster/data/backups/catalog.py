@@ -241,6 +241,12 @@ async def read_record(restic: Restic, snapshot: str) -> Record:
     return _record_in(output.getvalue())
 
 
+def require_written_for(namespace: str, backup: Backup, record: Record) -> None:
+    """Raise BackupError unless the backup is this namespace's. A bucket's writer can exchange two repositories."""
+    if (written_for := name_of(record.namespace)) != namespace:
+        raise BackupError(f"backup {backup.name} is of namespace {written_for}", "Move it back to that name.")
+
+
 def _volume_record_in(saved: SavedObjects, kinds: Collection[str], output: bytes) -> Record:
     record = _record_in(output)
     saved = saved.with_pull_secrets(record.objects)

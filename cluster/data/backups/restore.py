@@ -55,6 +55,7 @@ from cluster.data.backups.catalog import (
     read_catalog,
     read_record,
     read_volume_record,
+    require_written_for,
     with_contents,
     write_record,
 )
@@ -169,9 +170,7 @@ async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
                 record = await read_volume_record(restic, records[chosen], request.saved, request.kinds)
             else:
                 record = await read_record(restic, records[chosen])
-            # A writer of the bucket can exchange two repositories that have the same password.
-            if (written_for := name_of(record.namespace)) != request.source_namespace:
-                raise BackupError(f"backup {chosen.name} is of namespace {written_for}", "Move it back to that name.")
+            require_written_for(request.source_namespace, chosen, record)
         except BackupError as error:
             located = BackupError(f"in {repository.location}, {error.why}", error.next_step, error.reason)
             raise UnusableBackup(located, list(records), chosen) from error

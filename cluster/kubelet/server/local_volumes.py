@@ -14,7 +14,7 @@
     DELETE /hanse/replicas/pvc-UID           412 if the directory is not a replica
     PUT    /hanse/retained/pvc-UID           create this volume without a reservation, when it is requested
 
-The other paths are in instant_copies.py.
+The other paths are in instant_copies.py and volume_files.py.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from aiohttp import web
 
 from cluster.api.storage.expected_volumes import ExpectedVolumes
 from cluster.api.storage.local_volumes import Backing, backing_at
-from cluster.kubelet.server import instant_copies
+from cluster.kubelet.server import instant_copies, volume_files
 from cluster.kubelet.server.request_options import query_of
 from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.btrfs.store import HasFiles
@@ -51,6 +51,8 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
     if len(parts) == 2 and (request.method, parts[0]) == ("PUT", "retained") and NAME.fullmatch(parts[1]):
         await directories.expect_retained(parts[1])
         return _json({})
+    if request.method == "GET" and parts[0:3:2] in (["volumes", "files"], ["volumes", "file"]) and len(parts) == 3:
+        return await volume_files.answer(directories, request, parts[1], parts[2])
     if len(parts) != 2 or parts[0] != "volumes":
         return await instant_copies.answer(directories.btrfs, request, parts)
     if not NAME.fullmatch(parts[1]):

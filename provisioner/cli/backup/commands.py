@@ -20,6 +20,7 @@ from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import format_columns, pluralize, printable
 from provisioner.cli.backup import deletions
+from provisioner.cli.backup.files import fetch, files
 from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.release import release
 from provisioner.cli.backup.restore import restore
@@ -81,6 +82,8 @@ def backup() -> None:
     """
 
 
+backup.add_command(fetch)
+backup.add_command(files)
 backup.add_command(release)
 backup.add_command(restore)
 backup.add_command(restore_lost)

@@ -52,7 +52,7 @@ def _classes(_context: click.Context, _parameter: click.Parameter, pairs: tuple[
     return classes
 
 
-def _time(_context: click.Context, _parameter: click.Parameter, text: str | None) -> dt.datetime | None:
+def parsed_time(_context: click.Context, _parameter: click.Parameter, text: str | None) -> dt.datetime | None:
     try:
         return None if text is None else parse_time(text, utc_now())
     except ValueError as error:
@@ -84,7 +84,7 @@ def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[s
 @click.option(
     "--at",
     metavar="TIME",
-    callback=_time,
+    callback=parsed_time,
     help="Restore the last good backup that has nothing from after this time or age, such as 14:05 or 10m.",
 )
 @click.option(

@@ -10,13 +10,13 @@ import contextlib
 import io
 import re
 import tempfile
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import IO, TypeVar
 
 import msgspec
 
-from cluster.client.pod_exec import STDERR, exit_code_of, pod_command
+from cluster.client.pod_exec import STDERR, PodCommand, exit_code_of, pod_command
 from cluster.client.rest import ApiClient
 from cluster.data.copies.pods.manifests import CONTAINER, REPOSITORY, SCRATCH
 from cluster.data.copies.pods.memory import ENOUGH
@@ -35,14 +35,18 @@ _MAX_SHORT_OUTPUT = 2**20
 """The most that is kept in memory. `Restic.read` is for longer output."""
 _READ_SECONDS = 1800
 CA_FILE = f"{SCRATCH}/ca.crt"
+_READ_VARIABLES = 'while IFS= read -r variable && [ -n "$variable" ]; do export "$variable"; done'
 _RUN = f"""\
-while IFS= read -r variable && [ -n "$variable" ]; do export "$variable"; done
+{_READ_VARIABLES}
 "$@" 3<&0 4>&1 </dev/null >{SCRATCH}/output
 code=$?
 printf '\\0' >&2
 cat {SCRATCH}/output >&2
 exit $code
 """
+_MESSAGES = f"{SCRATCH}/messages"
+_STREAM = f'{_READ_VARIABLES}; exec "$@" 3<&0 4>&1 </dev/null >&2 2>{_MESSAGES}'
+"""Standard error has only the output, which needs no room on the node."""
 _RELAY = "sftp.command=sh -c 'exec 2>/dev/null; dd bs=65536 <&3 & dd bs=65536 >&4; kill $!; exit 0'"
 _LONG_RETRY = re.compile(rb"retrying after (?:\d+m\d|[2-9]\d)[.\d]*s: (.*)\n")
 """restic would retry for 15 minutes, possibly while the application is stopped. This matches after about 30 s."""
@@ -106,7 +110,7 @@ class _Printed:
 
 @dataclass(frozen=True, slots=True)
 class Restic:
-    """Runs one command at a time."""
+    """Runs one command at a time, and one `stream` beside it."""
 
     client: ApiClient
     pod: Key
@@ -128,6 +132,30 @@ class Restic:
 
     async def run(self, *arguments: str, accept: Collection[int] = (), into: IO[bytes] | None = None) -> Result:
         """Run restic. With `--no-lock`, it cannot change a directory. `accept` lists exit codes that are no errors."""
+        with self._command(arguments) as (argv, variables, server):
+            result = await self._execute(argv, variables, server, into)
+        if result.exit_code and result.exit_code not in accept:
+            raise self._failure(arguments[0], result)
+        return result
+
+    async def stream(self, *arguments: str) -> AsyncGenerator[bytes, None]:
+        """Run restic, and yield output of any length as it is printed."""
+        with self._command(arguments) as (argv, variables, server):
+            script = ["sh", "-c", _STREAM, "sh", *argv]
+            async with pod_command(self.client, self.pod, CONTAINER, script, stdin=True) as command:
+                await command.write(variables)
+                async for content in self._standard_error(command, server):
+                    yield content
+        if code := exit_code_of(command.status):
+            printed = _Printed(io.BytesIO(), 0)
+            async with pod_command(self.client, self.pod, CONTAINER, ["cat", _MESSAGES]) as reading:
+                while chunk := await reading.read():
+                    printed.add(chunk[1])
+            raise self._failure(arguments[0], Result(code, b"", printed.messages()))
+
+    @contextlib.contextmanager
+    def _command(self, arguments: Sequence[str]) -> Iterator[tuple[list[str], bytes, DirectoryServer | None]]:
+        """Provide restic's command line, the beginning of its standard input, and the server of a directory."""
         location, variables = self.repository.location, self.repository.variables
         if isinstance(location, Bucket) and location.region:
             variables[REGION] = location.region
@@ -146,10 +174,7 @@ class Restic:
                 case ClaimDirectory():
                     options = [f"--repo={REPOSITORY}{location.path}"]
             argv = ["restic", *options, "--quiet", "--retry-lock=30s", *arguments]
-            result = await self._execute(argv, f"{environment}\n".encode(), server, into)
-        if result.exit_code and result.exit_code not in accept:
-            raise self._failure(arguments[0], result)
-        return result
+            yield argv, f"{environment}\n".encode(), server
 
     async def shell(self, script: str, *arguments: str, data: bytes = b"") -> bytes:
         """Return the output of a script, which can read `data` from file descriptor 3."""
@@ -170,16 +195,21 @@ class Restic:
             self.client, self.pod, CONTAINER, ["sh", "-c", _RUN, "sh", *argv], stdin=True
         ) as command:
             await command.write(data)
-            while chunk := await command.read():
-                channel, content = chunk
-                if channel == STDERR:
-                    if failure := printed.add(content):
-                        raise self._unusable(failure)
-                elif server is not None:
-                    for response in self._serve(server, content):
-                        await command.write(response)
-                await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
+            async for content in self._standard_error(command, server):
+                if failure := printed.add(content):
+                    raise self._unusable(failure)
         return Result(exit_code_of(command.status), output.getvalue(), printed.messages())
+
+    async def _standard_error(self, command: PodCommand, server: DirectoryServer | None) -> AsyncIterator[bytes]:
+        """Yield a command's standard error, and answer the SFTP requests on its standard output."""
+        while chunk := await command.read():
+            channel, content = chunk
+            if channel == STDERR:
+                yield content
+            elif server is not None:
+                for response in self._serve(server, content):
+                    await command.write(response)
+            await asyncio.sleep(0)  # a busy stream must not delay the renewal of the Lease
 
     def _serve(self, server: DirectoryServer, requests: bytes) -> Iterator[bytes]:
         try:

@@ -1,0 +1,83 @@
+"""List and fetch the files that a backup or a node has of a claim. Functions raise BackupError or ApiError."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Callable
+from typing import Protocol
+
+from cluster.data.errors import BackupError
+from cluster.data.files.entries import Entry, Kind
+
+_SILENT_SECONDS = 300
+
+
+class Source(Protocol):
+    """The files of one claim at one time. Paths come from `clean_path`, and no symbolic link is followed."""
+
+    @property
+    def title(self) -> str:
+        """Such as `backup NAME`."""
+
+    @property
+    def claim(self) -> str: ...
+
+    async def entries(self, path: str, *, recursive: bool) -> list[Entry]:
+        """Return the entry at the path, followed by those in it. The list is empty if the path does not exist."""
+
+    def content(self, path: str) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a regular file. It can run at the same time as `entries`."""
+
+
+async def list_files(source: Source, path: str, *, recursive: bool = False) -> list[Entry]:
+    """Return the entries in a directory, or else the one at the path."""
+    own, *below = await _existing(source, path, recursive=recursive)
+    return sorted(below, key=lambda entry: entry.path.split("/")) if own.kind is Kind.DIRECTORY else [own]
+
+
+async def fetch_file(source: Source, path: str, write: Callable[[bytes], object]) -> Entry:
+    """
+    Pass all bytes of a regular file to `write`, and return its entry.
+
+    The lookup and the download start together, because restic needs half a second to open a repository.
+    """
+    lookup, size = asyncio.create_task(_regular_file(source, path)), 0
+    try:
+        async with contextlib.aclosing(source.content(path)) as chunks:
+            while (chunk := await _next(chunks)) is not None:
+                size += len(chunk)
+                if size > (await lookup).bytes:
+                    break
+                write(chunk)
+    except TimeoutError:
+        raise BackupError(f"{source.title} has sent nothing for {_SILENT_SECONDS // 60} minutes") from None
+    except BackupError:
+        await lookup  # its error is the clearer one
+        raise
+    else:
+        if size != (entry := await lookup).bytes:
+            raise BackupError(f"{path} has {entry.bytes} bytes in {source.title}, but {size} have arrived")
+        return entry
+    finally:
+        lookup.cancel()
+        await asyncio.gather(lookup, return_exceptions=True)
+
+
+async def _next(chunks: AsyncGenerator[bytes, None]) -> bytes | None:
+    async with asyncio.timeout(_SILENT_SECONDS):
+        return await anext(chunks, None)
+
+
+async def _existing(source: Source, path: str, *, recursive: bool) -> list[Entry]:
+    if not (entries := await source.entries(path, recursive=recursive)):
+        advice = "Paths begin at the claim's root, and symbolic links are not followed. See `provision backup files`."
+        raise BackupError(f"claim {source.claim} has no {path} in {source.title}", advice)
+    return entries
+
+
+async def _regular_file(source: Source, path: str) -> Entry:
+    entry = (await _existing(source, path, recursive=False))[0]
+    if entry.kind is not Kind.FILE:
+        kinds = {Kind.DIRECTORY: "a directory", Kind.LINK: "a symbolic link"}
+        why = f"{path} is {kinds.get(entry.kind, 'a device, pipe or socket')} in {source.title}"
+        raise BackupError(why, "Choose a regular file from `provision backup files`.")
+    return entry
