@@ -7,6 +7,7 @@ Group, host and variable names are converted to lower case. Values stay as writt
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,7 @@ from typing import Any
 import yaml
 
 from inventory.errors import FieldError, InvalidInventoryError
+from inventory.sources.ansible_parser import MAX_SECONDS
 from inventory.yaml_tree import parse
 
 Variables = Mapping[str, Any]
@@ -99,6 +101,8 @@ def read_ansible_inventory(text: str, source: str) -> AnsibleInventory:
             check=False,
         )
     warnings = done.stderr.decode(errors="replace").strip()
+    if done.returncode == -signal.SIGXCPU:
+        raise _invalid(source, f"the groups are too complex: Ansible needs more than {MAX_SECONDS} s to read them")
     if done.returncode:
         raise _invalid(source, f"Ansible cannot parse the inventory: {warnings.rpartition(chr(10))[2]}")
     result = json.loads(done.stdout)

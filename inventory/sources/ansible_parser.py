@@ -6,8 +6,16 @@ used, so scripts, other plugins and templates never run. A separate process keep
 """
 
 import json
+import math
+import re
+import resource
 import sys
+from collections.abc import Callable, Sized
 from typing import Any
+
+MAX_HOSTS, MAX_GROUPS, MAX_SECONDS = 5000, 1000, 20
+"""A short file can stand for millions of hosts, and the time for nested groups grows faster than their number."""
+_RANGE = re.compile(r"\[(\w*):(\w+)(?::([1-9]\d*))?\]")
 
 
 class _Source:
@@ -21,6 +29,16 @@ class _Source:
 
     def load_from_file(self, path: str, **options: Any) -> Any:
         return self._request["yaml"]
+
+
+def _hosts_in(pattern: str) -> int:
+    """Return about how many hosts a pattern such as `web[01:20]` stands for, without listing them."""
+
+    def position(bound: str) -> int:
+        return int(bound) if bound.isdecimal() else ord(bound[0])
+
+    ranges = _RANGE.findall(pattern)
+    return math.prod((position(last) - position(first or "0")) // int(step or 1) + 1 for first, last, step in ranges)
 
 
 def parse(request: dict[str, Any]) -> dict[str, Any]:
@@ -38,9 +56,21 @@ def parse(request: dict[str, Any]) -> dict[str, Any]:
         line = plugin._origin.line_num  # the INI plugin forgets it before it reports the error
         raise AnsibleError(message)
 
+    def limited(add: Callable[..., Any], added: Sized, more: Callable[[str], int], most: int, what: str) -> Any:
+        def add_within_limit(name: str, *arguments: Any) -> Any:
+            if max(len(added), more(str(name))) > most:
+                raise AnsibleError(f"there are more than {most} {what}")
+            return add(name, *arguments)
+
+        return add_within_limit
+
     plugin._raise_error = fail_at_line
+    plugin._expand_hostpattern = limited(plugin._expand_hostpattern, data.hosts, _hosts_in, MAX_HOSTS, "hosts")
+    data.add_group = limited(data.add_group, data.groups, lambda _: 1, MAX_GROUPS, "groups")
     try:
         plugin.parse(data, _Source(request), data.current_source)
+        if len(data.hosts) > MAX_HOSTS:
+            return {"error": f"there are more than {MAX_HOSTS} hosts", "line": 0}
         data.reconcile_inventory()
     except AnsibleError as error:
         return {"error": str(error.__cause__ or error), "line": line}
@@ -52,4 +82,6 @@ def parse(request: dict[str, Any]) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    resource.setrlimit(resource.RLIMIT_CPU, (MAX_SECONDS, resource.getrlimit(resource.RLIMIT_CPU)[1]))
     json.dump(parse(json.load(sys.stdin)), sys.stdout, default=str)

@@ -146,6 +146,8 @@ def _read_text(path: Path) -> str:
             data = file.read(MAX_BYTES + 1)
     except OSError as error:
         raise InvalidInventoryError(str(path), [FieldError((), f"cannot read the file: {error.strerror}")]) from error
+    if len(data) > MAX_BYTES:
+        raise InvalidInventoryError(str(path), [FieldError((), f"the file has more than {MAX_BYTES} bytes")])
     try:
         return text_file.decode(data)
     except text_file.TextError as error:

@@ -317,3 +317,21 @@ def test_other_forms_of_a_dynamic_inventory_are_rejected_with_the_command_that_s
     for path in (listed, tmp_path / "in/1-cloud", tmp_path / "in/2-groups.yml"):
         with pytest.raises(InvalidInventoryError, match="--list --yaml"):
             read_inventory(path)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (TWO_HOSTS + "# a comment\n" * 100_000 + "last ip=192.0.2.3\n", "more than 1048576 bytes"),
+        (TWO_HOSTS + "w[1:99999999]\n", "more than 5000 hosts"),
+        (TWO_HOSTS + "a[1:4000]\nb[1:4000]\n", "more than 5000 hosts"),
+        ("all:\n  hosts:\n    w[a:z][a:z][a:z][a:z][a:z][a:z]:\n", "more than 5000 hosts"),
+        (TWO_HOSTS + "".join(f"[g{each}:children]\ng{each + 1}\n" for each in range(5000)), "more than 1000 groups"),
+    ],
+    ids=["size", "range", "ranges", "YAML", "groups"],
+)
+def test_an_inventory_past_a_limit_is_rejected_with_its_cause(tmp_path: pathlib.Path, text: str, cause: str) -> None:
+    with pytest.raises(InvalidInventoryError) as error:
+        read_inventory(write(tmp_path / "hosts", text))
+
+    assert cause in error.value.faults[0].message
