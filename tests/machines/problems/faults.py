@@ -325,9 +325,10 @@ def _close_bucket(site: Watched) -> None:
     address, port = site.bucket.removeprefix("http://").split(":")
     rule = f"ip daddr {address} tcp dport {port} reject with tcp reset"
     chains = (f"chain c{hook} {{ type filter hook {hook} priority 0; {rule}; }};" for hook in ("output", "forward"))
-    site.on_hosts(f"nft 'table inet bucket {{ {' '.join(chains)} }}'")
+    site.on_hosts(f"{_NFT} 'table inet bucket {{ {' '.join(chains)} }}'")
 
 
+_NFT = "env LD_LIBRARY_PATH=/opt/hanse/current/lib /opt/hanse/current/bin/nft"
 _ALLOCATIONS = "/run/hanse/cni"
 
 OF_DATA = (
@@ -365,7 +366,7 @@ OF_SURROUNDINGS = (
         (SCHEDULE, "ApplicationBackupFailed", "RepositoryUnavailable"),
         healthy=_backed_up("bucket", THIRD),
         begin=[_close_bucket],
-        repair=[on("", "nft delete table inet bucket")],
+        repair=[on("", f"{_NFT} delete table inet bucket")],
     ),
     Fault(
         "addresses",
