@@ -19,7 +19,7 @@ from tests.copies.sites import transfer
 from tests.guests.power_cuts import PowerCuts
 from tests.guests.sites import MASTER, WORKER, GuestSite, guest_site
 from tests.machines.conftest import operator as operator
-from tests.soak.postgresql import SINGLE_SERVER, load_postgresql, query
+from tests.soak.postgresql import WITHOUT_INSTANT_COPIES, load_postgresql, query
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(3600)  # the first test may build the kernel
@@ -33,7 +33,7 @@ provisioner: local.hanse.io
 parameters: {backing: btrfs}
 volumeBindingMode: WaitForFirstConsumer
 """
-MANIFEST = SINGLE_SERVER.replace("periodSeconds: 2", "periodSeconds: 5")
+MANIFEST = WITHOUT_INSTANT_COPIES.replace("periodSeconds: 2", "periodSeconds: 5")
 ROWS = 20_000
 
 

@@ -32,7 +32,7 @@ spec:
         volumeMounts: [{{name: data, mountPath: /data}}]
   volumeClaimTemplates:
   - metadata: {{name: data}}
-    spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 256Mi}}}}}}
+    spec: {{storageClassName: local, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 256Mi}}}}}}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

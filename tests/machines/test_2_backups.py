@@ -133,7 +133,7 @@ def test_hooks_run_and_files_that_change_make_no_good_backup(database):
 
 @long_run
 def test_a_busy_claim_is_copied_at_one_instant_between_the_hooks(database):
-    source = database("instant").install(WITH_HOOKS.replace("{accessModes", "{storageClassName: instant, accessModes"))
+    source = database("instant").install(WITH_HOOKS.replace("storageClassName: local", "storageClassName: instant"))
     source.on_volume(MAPPED)
     try:
         created = source.backup("create")["backup"]

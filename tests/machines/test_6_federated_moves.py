@@ -23,7 +23,7 @@ COUNTER = f"""
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {{name: counts}}
-spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
+spec: {{storageClassName: local, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
 ---
 apiVersion: v1
 kind: Service

@@ -59,7 +59,7 @@ class Reader:
 
 
 def filled(cluster, namespace, repository, storage_class):
-    manifest = DATABASE.replace("{accessModes", f"{{storageClassName: {storage_class}, accessModes")
+    manifest = DATABASE.replace("storageClassName: local", f"storageClassName: {storage_class}")
     database = Database(cluster, namespace, repository).install(manifest)
     database.kubectl("create", "rolebinding", "team", "--clusterrole=admin", "--user=ada")
     return database, database.on_volume(FILL).split()[0]

@@ -58,7 +58,7 @@ SHARED = f"""
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {{name: files}}
-spec: {{accessModes: [ReadWriteMany], resources: {{requests: {{storage: 64Mi}}}}}}
+spec: {{storageClassName: local, accessModes: [ReadWriteMany], resources: {{requests: {{storage: 64Mi}}}}}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

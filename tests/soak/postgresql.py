@@ -17,6 +17,7 @@ LAYER = Debian("bookworm", ("postgresql-15",), SHRINK)
 WITH_REDIS_AND_CURL = Debian("bookworm", ("postgresql-15", "redis-server", "curl"), SHRINK)
 PATRONI_LAYER = Debian("bookworm", ("postgresql-15", "patroni", "python3-kubernetes"), SHRINK)
 SINGLE_SERVER = pathlib.Path(__file__).with_name("postgresql_single.yaml").read_text()
+WITHOUT_INSTANT_COPIES = SINGLE_SERVER.replace("spec: {accessModes", "spec: {storageClassName: local, accessModes")
 """The StatefulSet `db` with the claim `data-db-0`, and its Service and Secret."""
 
 

@@ -55,7 +55,7 @@ spec:
         volumeMounts: [{{name: data, mountPath: /www/data}}]
   volumeClaimTemplates:
   - metadata: {{name: data}}
-    spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
+    spec: {{storageClassName: local, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
 ---
 apiVersion: v1
 kind: Service
@@ -210,7 +210,7 @@ def applications(sites: Sites) -> None:
     policy["spec"]["failover"]["data"]["warmStandby"] = {}
     schedule = sites.schedule('test "$(curl -sS -m 10 http://notes/data/note)" = copied')
     schedule["spec"]["schedule"] = "@every 1m"
-    warm = yaml.safe_load_all(NOTES.replace("{accessModes", "{storageClassName: instant, accessModes"))
+    warm = yaml.safe_load_all(NOTES.replace("storageClassName: local", "storageClassName: instant"))
     apply(federation, "warm", policy, schedule, *warm)
 
     sites.prepare(sites.east, "local")

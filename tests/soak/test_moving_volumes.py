@@ -16,7 +16,7 @@ from tests.fakes.oci_images import layer_archive
 from tests.machines.conftest import BIN, NAME, Operator, operator as operator, run
 from tests.package_layers import layer_file
 from tests.soak.clusters import small_cluster
-from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS, SINGLE_SERVER, query
+from tests.soak.postgresql import IMAGE, LAYER, PROGRAMS, WITHOUT_INSTANT_COPIES, query
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(1500)
@@ -62,7 +62,7 @@ class Bank:
     def install(self) -> None:
         cluster, size = self.cluster, f"storage: {round(GIGABYTES * 1.2 + 3)}Gi"
         cluster.create_namespace(NAMESPACE)
-        manifests = f"{INSTANT}---\n{SINGLE_SERVER.replace('storage: 4Gi', size)}"
+        manifests = f"{INSTANT}---\n{WITHOUT_INSTANT_COPIES.replace('storage: 4Gi', size)}"
         cluster.kubectl("apply", "-n", NAMESPACE, "-f", "-", stdin=manifests)
         cluster.kubectl("rollout", "status", "statefulset/db", "-n", NAMESPACE, "--timeout=300s", timeout=330)
         query(cluster, NAMESPACE, TABLES)

@@ -9,7 +9,7 @@ import pytest
 from federation.trial import Trial
 from tests.machines.conftest import Operator, operator as operator, trial as trial
 from tests.machines.federated import EAST, WEST, federate, member, servers
-from tests.soak.postgresql import IMAGE, SINGLE_SERVER, load_postgresql, query
+from tests.soak.postgresql import IMAGE, WITHOUT_INSTANT_COPIES, load_postgresql, query
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(3600)
@@ -49,7 +49,7 @@ def test_no_acknowledged_commit_is_lost(operator: Operator, trial: Trial) -> Non
     east, west = member(trial, EAST), member(trial, WEST)
     load_postgresql(operator, trial.cluster(EAST), trial.cluster(WEST))
     trial.kubectl("create", "namespace", NAMESPACE)
-    trial.kubectl("apply", "-n", NAMESPACE, "-f", "-", stdin=POLICY + SINGLE_SERVER)
+    trial.kubectl("apply", "-n", NAMESPACE, "-f", "-", stdin=POLICY + WITHOUT_INSTANT_COPIES)
     trial.kubectl("rollout", "status", "statefulset/db", "-n", NAMESPACE, "--timeout=180s")
     in_server = ("exec", "db-0", "-n", NAMESPACE, "--")
     east.kubectl(*in_server, "pgbench", "--initialize", "--quiet", f"--scale={SCALE}", timeout=900)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from cluster.api.storage.annotations import DEFAULT_CLASS
 from federation.membership.retention.marks import is_retained
 from federation.membership.retention.unmerged import is_unmerged
 from tests.helm_programs import helm_program
@@ -100,8 +101,10 @@ def test_a_host_outside_the_zone_and_a_bucket_in_the_site_need_attention(guestbo
 
 
 def test_a_helm_release_is_taken_over_and_converted(guestbook: Guestbook, helm: str) -> None:
-    """Its claim has the default class, which has no instant copies."""
+    """Its claim names no class, and the default has no instant copies, as in a cluster that keeps `local`."""
     terminal, east = guestbook.terminal, guestbook.east
+    for name, value in (("local", "true"), ("instant", "false")):
+        east.kubectl("annotate", "--overwrite", "storageclass", name, f"{DEFAULT_CLASS}={value}")
     in_east = "--kubeconfig ~/.hanse/clusters/east/kubeconfig"
     terminal.run(f"{helm} install notes {CHART} {in_east} --create-namespace --wait --set motto=first")
     assert in_notes(east, "echo kept > /files/note; echo $MOTTO") == "first"

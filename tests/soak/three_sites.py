@@ -50,7 +50,7 @@ spec:
         volumeMounts: [{{name: data, mountPath: /www/data}}]
   volumeClaimTemplates:
   - metadata: {{name: data}}
-    spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
+    spec: {{storageClassName: local, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 10Mi}}}}}}
 ---
 apiVersion: v1
 kind: Service

@@ -43,7 +43,7 @@ _RSYNC_CLAIM = """
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: data-db-0}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: %dGi}}}
+spec: {storageClassName: local, accessModes: [ReadWriteOnce], resources: {requests: {storage: %dGi}}}
 ---
 """
 _RSYNC_NODE_PORT = 30432

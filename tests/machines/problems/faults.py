@@ -349,7 +349,7 @@ OF_DATA = (
     Fault(
         "outgrown",
         (CLAIM, "LocalClaimAtRisk", "VolumeOverSize"),
-        healthy=[[stateful_set(claim={"storageClassName": "local"})]],
+        healthy=[[stateful_set()]],
         begin=[f"exec web-0 -- dd if=/dev/zero of={DATA}/large bs=1M count=50 conv=fsync"],
     ),
     Fault(

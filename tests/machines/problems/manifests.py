@@ -37,7 +37,8 @@ def deployment(name: str = "web", spec: Object | None = None, **container: Any) 
 
 def stateful_set(name: str = "web", size: str = "32Mi", claim: Object | None = None, **container: Any) -> Object:
     """Return a StatefulSet whose claims are called `data-NAME-ORDINAL`."""
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **(claim or {})}
+    spec = {"storageClassName": "local", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    spec |= claim or {}
     claims = {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": spec}]}
     return workload("StatefulSet", name, claims, volumeMounts=[{"name": "data", "mountPath": DATA}], **container)
 

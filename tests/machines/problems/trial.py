@@ -13,7 +13,7 @@ from tests.waiting import eventually
 
 BYSTANDER = "bystander"
 UNRELATED = ("NoBackup", "BackupsDestructible", "BackupMayNotRestore")
-"""Most claims have no backup, the bucket has no versions, and the default class has no instant copies."""
+"""Most claims have no backup, the bucket has no versions, and the class `local` has no instant copies."""
 Surfaces = dict[str, Surface]
 
 
