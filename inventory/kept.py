@@ -27,6 +27,7 @@ OVERLAY_SOURCES: Final = "network.overlay_sources"
 ROUTED_SOURCES: Final = "network.routed_sources"
 SUBDIRECTORIES: Final = "addon_subdirectories"
 RENEWAL: Final = "certificate_renewal"
+STORAGE_CLASS: Final = "default_storage_class"
 SECCOMP: Final = f"{KUBELET}seccompDefault"
 
 
@@ -43,6 +44,7 @@ def _earlier_values(spec: ClusterSpec, earlier: Mapping[str, Any]) -> dict[str, 
     values = {
         POD_SECURITY: {"enforce": "baseline", "warn": "baseline"} if has_level else {"enforce": "privileged"},
         SECCOMP: is_cis,
+        STORAGE_CLASS: "local",
     }
     if earlier.get("hardening", "none") == "none":
         values[PROFILE] = "none"

@@ -657,6 +657,14 @@ class ClusterSpec:
             choices=("cluster", "operator"),
         ),
     ] = None
+    default_storage_class: Annotated[
+        str | None,
+        setting(
+            "The StorageClass of new claims that name none, unless you have made another one the default. Defaults to "
+            "`instant`, which applies only while all nodes have Btrfs.",
+            choices=("instant", "local"),
+        ),
+    ] = None
     federation: FederationSettings | None = None
     """None for a cluster."""
     monitoring: Annotated[
@@ -698,6 +706,10 @@ class ClusterSpec:
     @property
     def reads_addon_subdirectories(self) -> bool:
         return self.addon_subdirectories is not False
+
+    @property
+    def storage_class(self) -> str:
+        return self.default_storage_class or "instant"
 
     @property
     def renews_all_certificates(self) -> bool:

@@ -48,6 +48,7 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         "monitoring": values.get("monitoring", False),
         "addon_subdirectories": spec.reads_addon_subdirectories,
         "certificate_renewal": "cluster" if spec.renews_all_certificates else "operator",
+        "default_storage_class": spec.storage_class,
         "hardening": {
             "profile": policy.profile.value,
             "deny_external_ips": policy.deny_external_ips,
@@ -56,7 +57,7 @@ def resolved_inventory(document: Mapping[str, Any], spec: ClusterSpec, machines:
         "kubelet": stated | {name: value for name, value in kubelet.items() if stated.get(name) is None},
     }
     if spec.federation:  # its hosts have no such settings
-        del values["kubelet"]
+        del values["kubelet"], values["default_storage_class"]
         values["control_plane"] = plane = dict(document.get("control_plane") or {})
     if spec.settings.directory:
         values["base_directory"] = spec.settings.directory

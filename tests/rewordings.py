@@ -103,6 +103,7 @@ def _defaults(is_dual_stack: bool) -> dict[str, Any]:
         "kubernetes_version": Default(Either("1.37", 1.37)),
         "certificate_renewal": Default(Either("cluster", "Cluster")),
         "addon_subdirectories": Default(True),
+        "default_storage_class": Default("instant"),
         "hardening": Default(Either("standard", {"profile": "standard", "reserve_ingress_hosts": True})),
         "monitoring": Default(False),
         "etcd": {"heartbeat_interval": Default(200), "snapshot_interval": Default(15)},

@@ -72,6 +72,12 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
         help=f"directory of addon manifests to keep applied; default ${ADDONS_VARIABLE}, or none",
     )
     parser.add_argument(
+        "--default-storage-class",
+        choices=("local", "instant"),
+        default="local",
+        help="the built-in class to make the default; instant applies only while all Nodes have Btrfs",
+    )
+    parser.add_argument(
         "--cloud",
         default="",
         help="the cloud whose controllers run, if any",
@@ -118,6 +124,7 @@ def settings_of(options: argparse.Namespace) -> ManagerSettings:
         cloud_cluster_id=options.cloud_cluster_id,
         api_virtual_address=options.api_virtual_address,
         addons_dir=options.addons_dir,
+        default_storage_class=options.default_storage_class,
     )
 
 

@@ -68,6 +68,8 @@ class ManagerSettings:
     """Seconds until a terminating Namespace is emptied."""
     addons_dir: Path | None = None
     """Directory of addon manifests to keep applied."""
+    default_storage_class: str = "local"
+    """`instant` applies only while all Nodes have Btrfs."""
 
 
 def trimmed_pod(pod: Object) -> Object:

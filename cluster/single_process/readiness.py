@@ -2,7 +2,7 @@
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
-from cluster.controller_manager.volumes import local_class
+from cluster.data.copies.instant import default_class
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable, Timeout
 from cluster.waiting import Wait
 
@@ -10,7 +10,7 @@ _CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 _FIRST_OBJECTS = {
     "serviceaccount-controller": (resources.SERVICE_ACCOUNTS, "default", "default", "metadata"),
     "root-ca-certificate-publisher-controller": (resources.CONFIG_MAPS, "default", "kube-root-ca.crt", "data"),
-    "local-volume-controller": (resources.CONFIG_MAPS, local_class.NAMESPACE, local_class.MARK, "data"),
+    "local-volume-controller": (resources.CONFIG_MAPS, default_class.NAMESPACE, default_class.MARK, "data"),
     "clusterrole-aggregation-controller": (_CLUSTER_ROLES, "", "admin", "rules"),
 }
 """By controller, the resource, namespace, name and field of what it writes at startup."""

@@ -126,12 +126,18 @@ def _flags(spec: ClusterSpec, host: HostSpec) -> dict[str, Mapping[str, str]]:
     services = (
         ("etcd", Role.ETCD, plane.get("etcd", {})),
         ("apiserver", Role.CONTROL_PLANE, control_plane.apiserver_flags(spec)),
-        ("controller_manager", Role.CONTROL_PLANE, plane.get("controller_manager", {})),
+        ("controller_manager", Role.CONTROL_PLANE, _controller_manager_flags(spec)),
         ("scheduler", Role.CONTROL_PLANE, plane.get("scheduler", {})),
         ("kubelet", Role.NODE, node.get("kubelet", {})),
         ("kube_proxy", Role.NODE, node.get("kube_proxy", {})),
     )
     return {service: flags if host.has(role) else {} for service, role, flags in services}
+
+
+def _controller_manager_flags(spec: ClusterSpec) -> dict[str, str]:
+    is_instant = spec.storage_class == "instant" and not spec.kept.awaits_upgrade  # Hanse 0.6.0 lacks the flag
+    own = {"default-storage-class": "instant"} if is_instant else {}
+    return {**own, **spec.settings.extra_args.get("controller_manager", {})}
 
 
 def _host_files(host: HostSpec) -> list[HostFile]:

@@ -231,6 +231,19 @@ def _overlay(subject: Subject) -> Iterator[str]:
 
 
 @CHECKS.register(
+    "kernel.btrfs", "the kernel supports Btrfs", "Use a kernel with the btrfs module (`modprobe btrfs`).", WARNING
+)
+def _btrfs(subject: Subject) -> Iterator[str]:
+    known = (*subject.examined["filesystems"], *subject.examined["loadable_modules"])
+    if subject.host.has(Role.NODE) and "btrfs" not in known:
+        default = "; the whole cluster's default class becomes local" * (subject.spec.storage_class != "local")
+        yield (
+            "the kernel has no Btrfs, so claims on this node get no recovery points and no replicas, and the backup of "
+            f"a running database there is consistent only with hooks or a stop{default}"
+        )
+
+
+@CHECKS.register(
     "kernel.nf-tables", "the kernel supports nftables", "Use a kernel with the nf_tables module (`modprobe nf_tables`)."
 )
 def _nf_tables(subject: Subject) -> Iterator[str]:

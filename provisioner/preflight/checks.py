@@ -38,8 +38,8 @@ SPACE_CHECKS = ("disk.releases", "disk.state", "disk.containerd", "disk.etcd")
 FOR_PODS = frozenset(
     {
         "cgroup.controllers", "cgroup.cpuset", "disk.containerd", "disk.containerd-filesystem", "kernel.bridge",
-        "kernel.conntrack", "kernel.namespaces", "kernel.nf-conntrack-max", "kernel.nf-tables", "kernel.overlay",
-        "kernel.rp-filter", "kernel.seccomp", "kernel.veth", "kernel.vxlan", "memory.swap",
+        "kernel.btrfs", "kernel.conntrack", "kernel.namespaces", "kernel.nf-conntrack-max", "kernel.nf-tables",
+        "kernel.overlay", "kernel.rp-filter", "kernel.seccomp", "kernel.veth", "kernel.vxlan", "memory.swap",
         "net.overlap", "net.vxlan-port", "os.nodev", "os.selinux-pods", "remains.cni-config",
         "remains.containerd-runs", "remains.crio-runs", "remains.docker-runs", "remains.links",
     }

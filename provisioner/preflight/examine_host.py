@@ -22,7 +22,7 @@ from typing import Any
 
 FSYNCS = 24
 LINK_KINDS = ("veth", "bridge", "vxlan")
-MODULES = ("overlay", "nf_conntrack")
+MODULES = ("overlay", "nf_conntrack", "btrfs")
 OWN_FILES = "/var/lib/hanse/files/host_settings.json"
 CLONE_NEWNET = 0x40000000
 SETTINGS = (

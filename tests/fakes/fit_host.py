@@ -20,7 +20,7 @@ FOLDERS = (
 FIT: dict[str, Any] = {
     "kernel": "6.1.0-18-amd64", "hostname": "one", "uid": 0, "machine_id": "a" * 32, "product_uuid": "uuid-one",
     "virtual": "kvm", "cpus": 2, "load": 0.2, "memory_available": 3 * GIB,
-    "filesystems": ["ext4", "overlay"], "namespaces": ["cgroup", "ipc", "mnt", "net", "pid", "user", "uts"],
+    "filesystems": ["btrfs", "ext4", "overlay"], "namespaces": ["cgroup", "ipc", "mnt", "net", "pid", "user", "uts"],
     "controllers": ["cpu", "cpuset", "memory", "pids"], "seccomp": True,
     "settings": {"kernel/pid_max": "4194304", "net/ipv4/ip_local_port_range": "32768 60999",
                  "net/netfilter/nf_conntrack_max": "65536"},

@@ -68,6 +68,7 @@ def test_three_masters_are_created_and_a_second_run_changes_nothing(home, federa
 
     assert rows == [["Ready", "control-plane"]] * 3
     assert "Nothing to do" in federation.provision("cluster", NAME, "--no-merge")
+    assert "instant (default)" in home.kubectl("get", "storageclasses")
 
 
 def test_an_application_with_a_claim_is_deployed(home):

@@ -34,6 +34,10 @@ def settings_of(cluster):
     return last_event(cluster.must("inventory", OLD, "--json"))
 
 
+def default_classes(cluster):
+    return [line.split()[0] for line in cluster.kubectl("get", "storageclasses").splitlines() if "(default)" in line]
+
+
 def containers(cluster):
     pods = cluster.get("pods", "--all-namespaces")["items"]
     return {
@@ -83,6 +87,7 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         assert "Nothing to do" in cluster.must("cluster", OLD, "--no-merge")
         assert "Nothing to do" in cluster.must("upgrade", OLD)
         upgraded = settings_of(cluster)
+        eventually(lambda: default_classes(cluster) == ["instant"], "the default class has instant copies")
         cluster.kubectl("rollout", "restart", "-n", "logs", "daemonset/agent")
         cluster.kubectl("rollout", "status", "-n", "logs", "daemonset/agent", "--timeout=100s")
         cluster.kubectl("run", "new", f"--image={WEB}")
@@ -99,6 +104,7 @@ def test_an_upgraded_cluster_differs_from_a_new_one_only_in_its_exceptions(commi
         else:
             cluster.must("upgrade", OLD, "--back")
             assert (settings_of(cluster), containers(cluster)) == (earlier, running)
+            assert default_classes(cluster) == ["local"]
             eventually(lambda: cluster.try_kubectl(*PRIVILEGED).code == 0, "the rollback admits privileged Pods again")
 
         cluster.must("destroy", OLD, "--purge")

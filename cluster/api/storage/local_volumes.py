@@ -14,6 +14,8 @@ MOUNT_COPY = f"{LOCAL_PROVISIONER}/mount-copy"
 """Annotation of a Pod, CLAIM,CLAIM/COPY: it gets this instant copy of these claims, read-only, instead of the files."""
 HAS_KEPT_FILES = f"{LOCAL_PROVISIONER}/has-kept-files"
 """Annotation of a Node with the files of a deleted claim that a user may miss. The autoscaler leaves it."""
+BTRFS = f"{LOCAL_PROVISIONER}/btrfs"
+"""Annotation of a Node, `true` or `false`: whether its host can have the volumes of the class `instant`."""
 
 
 class Backing(StrEnum):
@@ -42,6 +44,11 @@ def has_btrfs(storage_class: Object | None) -> bool:
     if storage_class is None or storage_class["provisioner"] != LOCAL_PROVISIONER:
         return False
     return requested_backing(storage_class) == Backing.BTRFS
+
+
+def offers_btrfs(node: Object) -> bool | None:
+    """Return None if the Node's kubelet has not said so, as one of Hanse 0.6.0 does not."""
+    return {"true": True, "false": False}.get(annotation(node, BTRFS) or "")
 
 
 def backing_at(path: str) -> Backing:

@@ -1,5 +1,5 @@
 """
-Create the default StorageClass `local`, the classes `instant` and `replicated`, and their CSIDriver object.
+Create the StorageClasses `local`, `instant` and `replicated`, and their CSIDriver object.
 
 They are created only once per cluster, so that a user's changes or deletions persist.
 """
@@ -21,13 +21,11 @@ from cluster.api.storage.classes import (
     local_class,
 )
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.copies.instant.default_class import CHOSEN, MARK, NAMESPACE, PENDING
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists
 
 DRIVERS = resources.named("csidrivers.storage.k8s.io")
-MARK = "hanse-local-volumes"
-"""The ConfigMap in kube-system that records that the objects were created."""
-NAMESPACE = "kube-system"
 
 
 def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
@@ -48,12 +46,16 @@ def _desired_objects(*, default: bool) -> Iterable[tuple[Resource, Object]]:
     )
 
 
-async def ensure_local_class(client: ApiClient) -> None:
-    """Create the objects once, keeping any existing default class. Raises ApiError."""
+async def ensure_local_class(client: ApiClient, *, waits_for_nodes: bool = False) -> None:
+    """
+    Create the objects once, keeping any existing default class. Raises ApiError.
+
+    With `waits_for_nodes`, no class is the default yet. A claim that is created meanwhile gets the later one.
+    """
     if (mark := await get_or_none(client, resources.CONFIG_MAPS, MARK, NAMESPACE)) is None:
         present = (await client.list(STORAGE_CLASSES)).get("items") or ()
         default = not any(is_default_class(c) and c["metadata"]["name"] != LOCAL_CLASS for c in present)
-        objects = list(_desired_objects(default=default))
+        objects = list(_desired_objects(default=default and not waits_for_nodes))
     elif REPLICATED_CLASS not in (mark.get("data") or {}):  # the cluster is older than this class
         objects = []
     else:
@@ -68,6 +70,7 @@ async def ensure_local_class(client: ApiClient) -> None:
         REPLICATED_CLASS: f"The StorageClass {REPLICATED_CLASS}. Delete this key to recreate it.",
     }
     if mark is None:
+        data |= {CHOSEN: PENDING} if waits_for_nodes else {}
         with contextlib.suppress(AlreadyExists):
             metadata = {"name": MARK, "namespace": NAMESPACE}
             await client.create(resources.CONFIG_MAPS, {"metadata": metadata, "data": data})

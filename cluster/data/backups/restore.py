@@ -8,8 +8,9 @@ from enum import StrEnum
 
 import msgspec
 
-from cluster.api.resources import NAMESPACES, SECRETS, named
+from cluster.api.resources import NAMESPACES, NODES, SECRETS, named
 from cluster.api.storage.claims import class_of_claim, class_of_volume
+from cluster.api.storage.local_volumes import has_btrfs, offers_btrfs
 from cluster.client.rest import ApiClient
 from cluster.clock import utc_now
 from cluster.data.applications.carrying.table import DATA_SOURCES
@@ -525,13 +526,20 @@ async def require_classes(
     )
     missing = await missing_objects(client, wanted, request.namespace)
     with contextlib.suppress(Forbidden):  # without this check, the copy Pod reports the problem later
-        classes = {name_of(entry) for entry in await list_all(client, _CLASSES)}
-        classes |= {class_of_volume(volume) for volume in await list_all(client, VOLUMES)}
-        for claim in wanted:
-            name = request.storage_classes.get(class_of_claim(claim), class_of_claim(claim))
-            if name and name not in classes and (claim in missing or name_of(claim) in replaced):
-                why = f"claim {name_of(claim)} needs the StorageClass {name}, which does not exist"
-                raise BackupError(why, "Create the class, or map it to another one.", Reason.MISSING_STORAGE_CLASS)
+        classes = {name_of(entry): entry for entry in await list_all(client, _CLASSES)}
+        known = classes.keys() | {class_of_volume(volume) for volume in await list_all(client, VOLUMES)}
+        needs = {
+            request.storage_classes.get(class_of_claim(claim), class_of_claim(claim)): name_of(claim)
+            for claim in reversed(wanted)
+            if claim in missing or name_of(claim) in replaced
+        }
+        for name in sorted(needs.keys() - known - {""}):
+            why = f"claim {needs[name]} needs the StorageClass {name}, which does not exist"
+            raise BackupError(why, "Create the class, or map it to another one.", Reason.MISSING_STORAGE_CLASS)
+        for name in [name for name in needs if has_btrfs(classes.get(name))][:1]:
+            if set(map(offers_btrfs, await list_all(client, NODES))) == {False}:
+                why = f"claim {needs[name]} needs the StorageClass {name}, but no node has Btrfs"
+                raise BackupError(why, f"Map the class to another one: {name}=local", Reason.MISSING_STORAGE_CLASS)
 
 
 async def _restore_saved(client: ApiClient, request: RestoreRequest, record: Record, report: Report) -> None:

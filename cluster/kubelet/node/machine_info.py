@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 import psutil
 
 from cluster.kubelet.node.status import Disk, MachineFacts, Pressure
+from cluster.kubelet.volumes.loop_devices import can_attach
+from cluster.kubelet.volumes.mounts import kernel_lacks
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "ppc64le": "ppc64le", "s390x": "s390x"}
 
@@ -30,6 +32,7 @@ def read_machine(root_dir: str, api_server: str) -> MachineFacts:
         boot_id=_line("/proc/sys/kernel/random/boot_id"),
         addresses=own_addresses(api_server),
         apparmor=_line("/sys/module/apparmor/parameters/enabled") == "Y",
+        has_btrfs=can_attach() and not kernel_lacks("btrfs"),
         in_user_namespace=_line("/proc/self/uid_map").split() not in ([], ["0", "0", "4294967295"]),
     )
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from cluster.api import resources
 from cluster.api.resources import NODE_LEASE_NAMESPACE
 from cluster.api.storage import volume_problems
+from cluster.api.storage.local_volumes import BTRFS
 from cluster.client.rest import ApiClient
 from cluster.clock import monotonic, utc_now
 from cluster.kubelet.configuration import KubeletSettings
@@ -218,6 +219,7 @@ class NodeRegistration:
         due = loop.time() - self._written_at >= self._settings.report_interval
         same = _without_heartbeats(status) == _without_heartbeats(self._written)
         own = {PROVIDED_IPS: ",".join(self._settings.node_ips) or None, NODE_ANNOTATION: VERSION}
+        own[BTRFS] = "true" if self._machine.has_btrfs else "false"
         own[causes.ANNOTATION] = why_not_ready(self.runtime.conditions, self._lasting_error(), self.shutting_down)
         changed = {key: value for key, value in own.items() if annotations_of(self.node).get(key) != value}
         has_addresses = not changed and internal_ips(status) == internal_ips(old)

@@ -43,6 +43,8 @@ class MachineFacts:
     addresses: tuple[str, ...] = ()
     apparmor: bool = False
     """The kernel enforces AppArmor profiles."""
+    has_btrfs: bool = False
+    """Whether it can mount a Btrfs image."""
     in_user_namespace: bool = False
 
 

@@ -88,9 +88,7 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
                 return device, opened
             os.close(opened)  # it was detached while being opened
             continue
-        if not _CONTROL.exists():
-            os.mknod(_CONTROL, stat.S_IFCHR | 0o600, _CONTROL_NUMBER)
-        with _open_descriptor(_CONTROL) as control:
+        with _open_descriptor(_control()) as control:
             device = _node(fcntl.ioctl(control, _FREE))
         try:
             with _open_descriptor(device, os.O_RDWR) as opened, _open_descriptor(file, os.O_RDWR) as backing:
@@ -102,6 +100,22 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
             if error.errno != errno.EBUSY:
                 raise
     raise OSError(errno.EBUSY, f"cannot get a free loop device for {file}")
+
+
+def can_attach() -> bool:
+    """Return whether this host may use loop devices, which an unprivileged container may not."""
+    try:
+        with _open_descriptor(_control()):
+            return True
+    except OSError:
+        return False
+
+
+def _control() -> Path:
+    if not _CONTROL.exists():
+        with contextlib.suppress(FileExistsError):
+            os.mknod(_CONTROL, stat.S_IFCHR | 0o600, _CONTROL_NUMBER)
+    return _CONTROL
 
 
 def _node(number: int) -> Path:

@@ -17,7 +17,9 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from cluster.api import resources
 from cluster.api.pod_security import ALLOW_PRIVILEGED, ENFORCE, level_of
+from cluster.api.storage.classes import LOCAL_CLASS
 from cluster.client.rest import ApiClient, get_or_none
+from cluster.data.copies.instant.default_class import set_default_class
 from cluster.machinery.status_errors import ApiError
 from cluster.pki.service_account_key import PUBLIC_FILE
 from cluster.wording import printable
@@ -103,6 +105,8 @@ class DefaultsChange:
             await apply_addons(self.client, self.run.spec)
             if not self.run.spec.federation:
                 await mark_labelled(self.client, is_labelled=self.record.kept.is_upgraded)
+                if self.record.kept.awaits_upgrade:  # the earlier controller manager does not choose the default
+                    await set_default_class(self.client, LOCAL_CLASS)
         except ApiError as error:
             raise ProvisionError("cannot apply the built-in objects", why=str(error), next_step="Run again.") from error
         self.run.home.write_record(replace(self._stored(), kept=self.record.kept, edits=self.record.edits))

@@ -8,6 +8,11 @@ from typing import Any, NamedTuple
 
 from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import reservation_key, reserved_for
+from cluster.api.quota import STORAGE_CLASS_SUFFIX
+from cluster.api.storage.claims import class_of_volume
+from cluster.api.storage.classes import INSTANT_CLASS, LOCAL_CLASS, is_default_class, local_class
+from cluster.api.storage.local_volumes import is_local
+from cluster.api.storage.volume_problems import Reason, problems_of
 from cluster.machinery.objects import Object, key_of, name_of
 from inventory import kept
 from inventory.hardening.policy import POD_PIDS_LIMIT, policy_of
@@ -64,6 +69,9 @@ def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> 
     if after.reads_addon_subdirectories and usage.skipped_manifests:
         reason = f"the manifests in {usage.skipped_manifests[0]} would be applied"
         yield KeptSetting(kept.SUBDIRECTORIES, False, reason)
+    if after.default_storage_class is None and before.storage_class != after.storage_class:
+        for reason in itertools.islice(_needs_of_local(usage), 1):
+            yield KeptSetting(kept.STORAGE_CLASS, LOCAL_CLASS, reason)
     enabled = {name for name, is_on in feature_gates_of(after).items() if is_on and not feature_gates_of(before)[name]}
     if _IMPERSONATION in enabled:
         for role in list(filter(_would_gain_impersonation, usage.of_kind("ClusterRole", "Role")))[:1]:
@@ -75,6 +83,28 @@ def needed_exceptions(before: ClusterSpec, after: ClusterSpec, usage: Usage) -> 
                 reason = f"the image credential provider of {host.name} may request tokens for its own audience"
                 yield KeptSetting(kept.GATE + _AUDIENCES, False, reason)
                 break
+
+
+def _needs_of_local(usage: Usage) -> Iterator[str]:
+    """Describe what would change for the worse if new claims got the class `instant`, or why they would not get it."""
+    classes = {name_of(obj): obj for obj in usage.of_kind("StorageClass")}
+    defaults = [name for name, obj in classes.items() if is_default_class(obj)]
+    if classes and defaults != [LOCAL_CLASS]:
+        yield f"the cluster's own default StorageClass stays: {', '.join(defaults) or 'none'}"
+    for built_in in (local_class(LOCAL_CLASS), local_class(INSTANT_CLASS, backing="btrfs")) if classes else ():
+        present = classes.get(name := name_of(built_in), {})
+        if any(present.get(key) != built_in.get(key) for key in (present.keys() | built_in.keys()) - {"metadata"}):
+            yield f"the StorageClass {name} {'was changed' if present else 'does not exist'}"
+    for volume in usage.of_kind("PersistentVolume"):
+        if class_of_volume(volume) == LOCAL_CLASS and not is_local(volume):
+            yield f"PersistentVolume {name_of(volume)} binds only to claims of the class {LOCAL_CLASS}"
+    for quota in usage.of_kind("ResourceQuota"):
+        names = {key.partition(STORAGE_CLASS_SUFFIX)[0] for key in quota["spec"].get("hard") or ()}
+        for name in sorted(names & {LOCAL_CLASS, INSTANT_CLASS}):
+            yield f"ResourceQuota {key_of(quota)} limits the class {name}"
+    for node in usage.of_kind("Node"):
+        for problem in (each for each in problems_of(node) if each.reason == Reason.OVER_SIZE):
+            yield f"claim {problem.claim or problem.volume} uses more than its size, which {INSTANT_CLASS} enforces"
 
 
 def _shared_hosts(usage: Usage) -> Iterator[str]:

@@ -22,6 +22,7 @@ _KINDS = (
     *from_0_6.KINDS,
     *("nodes", "services", "ingresses.networking.k8s.io", "ingressclasses.networking.k8s.io"),
     *("roles.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io"),
+    *("storageclasses.storage.k8s.io", "persistentvolumes", "resourcequotas"),
 )
 _POD_THREADS = """
 import glob, re

@@ -39,6 +39,9 @@
 - scenarios: endpoints/node
   path: node.annotations.hanse.io/version
   reason: A Node reports its version of Hanse, so that a federation can tell whether it is too old.
+- scenarios: endpoints/node
+  path: node.annotations.local.hanse.io/btrfs
+  reason: A Node reports whether it has Btrfs, which decides the default StorageClass.
 - scenarios: endpoints/metrics
   path: families.kubernetes_build_info
   reason: The other labels describe a Go build.

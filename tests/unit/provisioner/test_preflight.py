@@ -82,7 +82,8 @@ SEEDED: list[tuple[str, dict[str, Any], str]] = [
     ("clock.synchronised", {"clock_synchronized": False, "units": []}, "no time synchronization service"),
     ("kernel.version", {"kernel": "5.4.0-216-generic"}, "5.4.0"),
     ("net.forward-rules", {"iptables": {"iptables": "*filter\n:FORWARD DROP [0:0]\nCOMMIT"}}, "FORWARD chain"),
-    ("kernel.overlay", {"filesystems": ["ext4"]}, "no overlay filesystem"),
+    ("kernel.overlay", {"filesystems": ["btrfs", "ext4"]}, "no overlay filesystem"),
+    ("kernel.btrfs", {"filesystems": ["ext4", "overlay"]}, "default class becomes local"),
     ("kernel.nf-tables", {"nf_tables": False}, "no nf_tables"),
     ("kernel.conntrack", {"nf_tables": False, "settings": {}}, "no connection tracking"),
     ("kernel.veth", {"links": {"veth": False, "bridge": True, "vxlan": True}}, "create a veth"),
@@ -356,7 +357,7 @@ def test_architectures_can_be_mixed(spec: ClusterSpec) -> None:
 
 
 def test_a_module_that_is_not_loaded_yet_is_accepted(spec: ClusterSpec) -> None:
-    assert results(spec, filesystems=["ext4"], loadable_modules=["overlay"]) == []
+    assert results(spec, filesystems=["ext4"], loadable_modules=["btrfs", "overlay"]) == []
 
 
 def test_swap_is_accepted_on_cgroup_v2(spec: ClusterSpec) -> None:

@@ -5,6 +5,9 @@ import socket
 import pytest
 
 from cluster.api.pod_security import ENFORCE
+from cluster.api.storage.annotations import DEFAULT_CLASS, PROVISIONED_BY
+from cluster.api.storage.classes import local_class
+from cluster.api.storage.volume_problems import ANNOTATION, Reason, VolumeProblem, annotation_for
 from cluster.data.kinds import SESSION
 from inventory.kept import with_kept_settings, without_overridden
 from inventory.kept_model import KeptSettings
@@ -109,6 +112,41 @@ def test_each_use_keeps_only_its_own_setting():
     assert exceptions(threads={"b": 3000}, text="kubelet: {podPidsLimit: 3500}") == {}
     assert exceptions(translated_nodes=["b"]) == {"network.overlay_sources": ["any"]}
     assert exceptions(skipped_manifests=["/addons/old"]) == {"addon_subdirectories": False}
+
+
+LOCAL, INSTANT = local_class("local"), local_class("instant", backing="btrfs")
+LOCAL["metadata"]["annotations"] = {DEFAULT_CLASS: "true"}
+QUOTA = "local.storageclass.storage.k8s.io/requests.storage"
+OVER_SIZE = [VolumeProblem(Reason.OVER_SIZE, "it is too large", "pvc-a")]
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        [LOCAL, INSTANT, {**LOCAL, "metadata": {**LOCAL["metadata"], "name": "own"}}],
+        [local_class("local"), INSTANT],
+        [{**LOCAL, "reclaimPolicy": "Retain"}, INSTANT],
+        [LOCAL],
+        [LOCAL, INSTANT, obj("PersistentVolume", spec={"storageClassName": "local"})],
+        [
+            LOCAL,
+            INSTANT,
+            obj("ResourceQuota", spec={"hard": {"local.storageclass.storage.k8s.io/requests.storage": 1}}),
+        ],
+        [LOCAL, INSTANT, obj("Node", metadata={"annotations": {ANNOTATION: annotation_for(OVER_SIZE, {})}})],
+    ],
+    ids=["own default", "no default", "changed class", "no instant", "own volume", "quota", "outgrown claim"],
+)
+def test_what_depends_on_the_class_local_keeps_it(objects):
+    assert exceptions(*objects, earlier=OF_0_6) == {"default_storage_class": "local"}
+    assert exceptions(*objects, earlier=OF_0_6, text="default_storage_class: instant") == {}
+
+
+def test_provisioned_volumes_do_not_keep_the_class_local():
+    provisioned = {"annotations": {PROVISIONED_BY: LOCAL["provisioner"]}}
+    volume = obj("PersistentVolume", metadata=provisioned, spec={"storageClassName": "local"})
+
+    assert exceptions(LOCAL, INSTANT, volume, obj("ResourceQuota", spec={"hard": {"pods": 1}}), earlier=OF_0_6) == {}
 
 
 @pytest.mark.parametrize("other", ["shop.test", "*.test"])
