@@ -2,10 +2,11 @@
 The kubelet's volume API in a process of its own: `python -m tests.copies.node ROOT PORT [FREEZER]`.
 
 It answers at the API server's paths, so the real client works. The cgroup of FREEZER stands for the Pod of all volumes.
-A volume with the file `in-use` counts as mounted.
+A volume with the file `in-use` counts as mounted. Recovery points are taken on request, and not each minute.
 """
 
 import asyncio
+import datetime as dt
 import sys
 from pathlib import Path
 
@@ -34,6 +35,9 @@ async def main(root, port, *freezers):
     async def handle(request):
         if request.path == "/problems":
             return web.Response(body=msgspec.json.encode(watch.problems()))
+        if request.path == "/minute":
+            await directories.btrfs.take_points(dt.datetime.fromisoformat(request.query["due"]))
+            return web.Response()
         return await local_volumes.answer(directories, request, request.path.partition("/hanse/")[2].split("/"))
 
     runner = web.ServerRunner(web.Server(handle))
@@ -46,4 +50,5 @@ async def main(root, port, *freezers):
 if __name__ == "__main__":
     volumes.CARE_SECONDS, space.SHRINK_AFTER_SECONDS, scrubbing.AFTER_DAMAGE_SECONDS = 1, 10, 1
     local_watch.IDLE_SECONDS = local_watch.QUIET_SECONDS = 1
+    volumes.BtrfsVolumes._keep_points = lambda _: asyncio.Event().wait()
     uvloop.run(main(*sys.argv[1:]))

@@ -38,6 +38,18 @@ def sh(script, directory=None):
     return done.stdout
 
 
+def write(directory, name, mebibytes):
+    """Return the error. An existing file is overwritten in place."""
+    command = f"dd if=/dev/zero of={name} bs=1M count={mebibytes} conv=fsync,notrunc status=none"
+    return subprocess.run(command.split(), cwd=directory, capture_output=True, text=True).stderr
+
+
+def offer(capacity, backing):
+    return {Backing.BTRFS: capacity.available_for_btrfs, Backing.IMAGE: capacity.available_for_images}.get(
+        backing, capacity.available
+    )
+
+
 class Claims(copies.InstantCopies):
     """The claim NAME has the volume pvc-NAME."""
 

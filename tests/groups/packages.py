@@ -35,6 +35,7 @@ _GROUPS = {
     "cluster/controller_manager/backups/": "backup-requests simulated-points data-histories rebuild-with-data",
     "cluster/controller_manager/problems/": _PROBLEMS,
     "cluster/data/deletions/": "deletion-histories undone-deletions",
+    "cluster/data/points/": "point-histories node-points points-on-hosts simulated-points",
     "cluster/data/replicas/": (
         "replicated-histories replicated-commands replicated-volumes replicated-member replicated-window "
         "replicated-losses replicated-application "
@@ -48,7 +49,9 @@ _GROUPS = {
     "cluster/kube_proxy/": f"{_NODE} repair-in-namespaces host-repair wireguard",
     "cluster/kubelet/": f"{_NODE} streams applications host-faults guest-cluster",
     "cluster/kubelet/lease_guard/": "lease-guard guest-lease-guard short-timers fencing",
-    "cluster/kubelet/volumes/": f"{_COPIES} node-comparison node-disks moving-volumes postgresql nfs guest-cluster",
+    "cluster/kubelet/volumes/": (
+        f"{_COPIES} node-comparison node-disks moving-volumes postgresql nfs guest-cluster node-points"
+    ),
     "cluster/log_shipper/": "services load",
     "cluster/machinery/": _API,
     "cluster/maintenance/": f"{_WINDOWS} simulated-windows maintenance-turns maintained-sites",

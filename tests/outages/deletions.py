@@ -5,16 +5,18 @@ Every claim comes back with its files, unless its node needed the room. That is 
 """
 
 import asyncio
+import contextlib
 import random
 import tempfile
 import uuid
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 import pytest
 
 from cluster.api.resources import NAMESPACES, SECRETS, SERVICES, named
+from cluster.api.storage.classes import LOCAL_SUBVOLUME
 from cluster.client.rest import get_or_none
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.helm_records import write_release
@@ -23,6 +25,7 @@ from cluster.data.deletions import records, undo
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS
 from cluster.machinery.objects import Object
+from tests.copies.sites import sh
 from tests.fakes import virtual_time
 from tests.outages.applications import Application, pod_spec
 from tests.outages.cluster import WORKERS, Cluster, running_cluster
@@ -80,7 +83,7 @@ class Release(Application):
     async def file(self, claim: str = "") -> Path:
         volume = (await self.get("persistentvolumeclaims", claim or self.claim))["spec"]["volumeName"]
         [directory] = self.cluster.folder.glob(f"*/local_volumes_dir/{volume}")
-        return directory / "file"
+        return (directory / LOCAL_SUBVOLUME if (directory / LOCAL_SUBVOLUME).is_symlink() else directory) / "file"
 
     async def write(self) -> Path:
         self.content = uuid.uuid4().bytes * (MIB // 16)
@@ -192,14 +195,25 @@ EVENTS: dict[str, Callable[[Cluster], Awaitable[None]]] = {
 }
 
 
-def in_cluster(play: Callable[[Cluster], Awaitable[T]]) -> T:
+@contextlib.contextmanager
+def _btrfs_in(folder: str) -> Iterator[str]:
+    sh("truncate -s 2G disk; mkfs.btrfs -q disk; mkdir nodes; mount -o noatime disk nodes", folder)
+    try:
+        yield f"{folder}/nodes"
+    finally:
+        sh("umount --lazy --recursive nodes", folder)
+
+
+def in_cluster(play: Callable[[Cluster], Awaitable[T]], *, on_btrfs: bool = False) -> T:
+    """On Btrfs, which needs root, every claim has recovery points."""
+
     async def run(folder: Path) -> T:
-        with (disks := Disks()).attached():
+        with (disks := Disks(on_btrfs=on_btrfs)).attached():
             async with running_cluster(folder, disks) as cluster:
                 return await play(cluster)
 
-    with tempfile.TemporaryDirectory() as folder:
-        return virtual_time.run(run(Path(folder)))
+    with tempfile.TemporaryDirectory() as folder, (_btrfs_in if on_btrfs else contextlib.nullcontext)(folder) as nodes:
+        return virtual_time.run(run(Path(nodes)))
 
 
 def draw(seed: int) -> tuple[list[tuple[str, str]], list[str]]:
@@ -222,7 +236,7 @@ def run_history(plans: Sequence[tuple[str, str]], events: Sequence[str]) -> None
             if not all(file.exists() for file in files):
                 assert event == "full disks"
                 await cluster.until(90, lambda: has_problem(cluster, "KeptFilesDeleted"), "the problem is listed")
-            await asyncio.gather(*map(_undo, apps, files, states))
+            await asyncio.gather(*map(undo_and_check, apps, files, states))
         await asyncio.sleep(60)
         assert not (await cluster.client.list(SECRETS, namespace=records.NAMESPACE))["items"]
         assert not has_problem(cluster, "KeptFilesDeleted", "VolumeUnknown", "VolumeMissing")
@@ -234,7 +248,7 @@ def has_problem(cluster: Cluster, *causes: str) -> bool:
     return any(each.cause in causes for each in cluster.problems)
 
 
-async def _undo(app: Release, file: Path, state: object) -> None:
+async def undo_and_check(app: Release, file: Path, state: object) -> None:
     assert len(await app.deletions()) == 1
     if is_kept := await asyncio.to_thread(file.exists):
         await app.undo(overwrite=True)

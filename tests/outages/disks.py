@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import datetime as dt
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,15 +19,18 @@ from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.server.local_volumes import answer
 from cluster.kubelet.volumes.local_usage import Disk, LocalUsage
 from cluster.kubelet.volumes.volume import VolumeError
-from cluster.machinery.status_errors import ApiError, ServiceUnavailable
+from cluster.machinery.status_errors import ApiError, ServiceUnavailable, from_status
 
 MIB = 2**20
 CAPACITY = 40 * MIB
+_REAL_DATETIME = dt.datetime
 _PATH = re.compile(r"/api/v1/nodes/([^/]+)/proxy/hanse/(.*)")
 
 
 class Disks:
-    def __init__(self) -> None:
+    def __init__(self, *, on_btrfs: bool = False) -> None:
+        """With `on_btrfs`, the caller has mounted a real Btrfs file system at the nodes' folder."""
+        self._on_btrfs = on_btrfs
         self.running: dict[str, Kubelet] = {}
         self.other_files: dict[Path, int] = {}
         """What images and logs use, by the directory of a node's volumes."""
@@ -34,12 +39,17 @@ class Disks:
         directories = kubelet.local_volumes
         self.running[name] = kubelet
         try:
-            await asyncio.gather(directories.run(), directories.keep_inventory(), directories.keep_room())
+            loops = [directories.run, directories.keep_inventory, directories.keep_room]
+            await asyncio.gather(*(loop() for loop in (*loops, *[directories.btrfs.run] * self._on_btrfs)))
         finally:
             del self.running[name]
 
     def measure(self, usage: LocalUsage) -> Disk:
-        used = sum(file.stat().st_size for file in usage.root.rglob("*") if file.is_file())
+        """A file counts once with its snapshots, and what is deleted is free immediately."""
+        files = (file for file in usage.root.rglob("*") if file.is_file() and "/.btrfs/work/" not in str(file))
+        used = sum(
+            size for *_, size in {(each.st_ino, each.st_mtime_ns, each.st_size) for each in map(Path.stat, files)}
+        )
         return Disk(CAPACITY, CAPACITY - used - self.other_files.get(usage.root, 0), CAPACITY // 10)
 
     async def _answer(self, method: str, node: str, path: str, params: dict[str, str], body: bytes) -> bytes:
@@ -48,11 +58,14 @@ class Disks:
         url = URL(f"/hanse/{path}?{urlencode(params)}")
         request = mock.Mock(method=method, rel_url=url, query=url.query, read=mock.AsyncMock(return_value=body))
         try:
-            return (await answer(self.running[node].local_volumes, request, path.split("/"))).body
+            response = await answer(self.running[node].local_volumes, request, path.split("/"))
         except web.HTTPException as error:
             raise ApiError(error.text, code=error.status) from error
         except (VolumeError, OSError) as error:
             raise ApiError(str(error), code=500) from error
+        if response.status != 200:
+            raise from_status(json.loads(response.body), response.status)
+        return response.body
 
     @contextlib.contextmanager
     def attached(self) -> Iterator[None]:
@@ -67,6 +80,8 @@ class Disks:
         with contextlib.ExitStack() as stack:
             stack.enter_context(mock.patch.object(ApiClient, "request", request))
             stack.enter_context(mock.patch.object(LocalUsage, "disk", lambda usage: self.measure(usage)))
+            if self._on_btrfs:  # the records of copies have times, and msgspec encodes no subclass
+                stack.enter_context(mock.patch.object(dt, "datetime", _REAL_DATETIME))
             for module in (kept_deletions, local_capacity, local_provisioner):
                 stack.enter_context(mock.patch.object(module, "has_kubelet", return_value=True))
             yield

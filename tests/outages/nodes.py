@@ -115,6 +115,9 @@ class UnmountedVolumes:
     async def tear_down(self, uid):
         """The folder is temporary."""
 
+    def pods_with(self, directory):
+        return []
+
 
 async def run_kubelet(
     name: str, client: ApiClient, runtime: ScriptedRuntime, folder: Path, disks: Disks | None = None, **settings: object
@@ -126,6 +129,7 @@ async def run_kubelet(
         kubelet = kubelet_module.Kubelet(KubeletSettings(node_name=name, **paths, **settings), runtime, client)
     kubelet.fences, kubelet.node.volumes = None, UnmountedVolumes(folder / "pods")
     kubelet.node.cgroups = mock.Mock(CgroupTree, version=2, driver="cgroupfs", mount=folder)
+    kubelet.node.cgroups.freezers.return_value = []
     kubelet.node.cgroups.parent_of.return_value = kubelet.node.cgroups.place_of.return_value = "pod"
     async with asyncio.TaskGroup() as kubelet._tasks:
         for part in (kubelet.registration, kubelet.watch, kubelet.node.statuses, kubelet._recorder, kubelet._services):

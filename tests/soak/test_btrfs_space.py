@@ -41,7 +41,7 @@ from cluster.kubelet.volumes.local_disks import LocalDisks
 from cluster.kubelet.volumes.local_watch import LocalWatch
 from cluster.kubelet.volumes.ownership import apply_fs_group
 from cluster.machinery.status_errors import ApiError
-from tests.copies.sites import MIB, running_site, sh, transfer
+from tests.copies.sites import MIB, running_site, sh, transfer, write
 from tests.fakes.fake_runtime import FakeRuntime
 from tests.waiting import eventually, until
 
@@ -55,12 +55,6 @@ SUMS = "find . -type f -exec cksum {} + | sort; find . -printf '%p %m %U:%G %T@\
 async def site(tmp_path):
     async with running_site(tmp_path / "site", disk=("ext4", "3G")) as site:
         yield site
-
-
-def write(directory, name, mebibytes):
-    """Return the error. An existing file is overwritten in place."""
-    command = f"dd if=/dev/zero of={name} bs=1M count={mebibytes} conv=fsync,notrunc status=none"
-    return subprocess.run(command.split(), cwd=directory, capture_output=True, text=True).stderr
 
 
 def write_without_commit(path, mebibytes):

@@ -8,7 +8,7 @@ import pytest
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolume
 from cluster.api.storage.local_volumes import Backing
 from cluster.machinery.status_errors import ApiError
-from tests.copies.sites import MIB, running_site, sh
+from tests.copies.sites import MIB, offer, running_site, sh
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(500)
@@ -28,12 +28,6 @@ async def delete(site, *claims):
     times = {f"pvc-{claim}": f"2027-01-0{day}T00:00:00.000000Z" for day, claim in enumerate(claims, 1)}
     return await site.disks.expect(
         "node", {name: ExpectedVolume(Expect.OPTIONAL, deleted=times[name]) for name in times}
-    )
-
-
-def offer(capacity, backing):
-    return {Backing.BTRFS: capacity.available_for_btrfs, Backing.IMAGE: capacity.available_for_images}.get(
-        backing, capacity.available
     )
 
 

@@ -24,6 +24,8 @@ class ExpectedVolume(msgspec.Struct, frozen=True, omit_defaults=True):
     """The other node."""
     deleted: str = ""
     """When its claim was deleted, if it is only kept so that this can be undone."""
+    points: int | None = None
+    """For how many seconds its recovery points are kept. Without this, it gets none, and keeps those that it has."""
 
 
 ExpectedVolumes = dict[str, ExpectedVolume]

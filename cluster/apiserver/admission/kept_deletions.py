@@ -18,6 +18,7 @@ from cluster.data.deletions.entries import is_shared_part, secret_name, size_of
 from cluster.data.deletions.records import KEEP, NAMESPACE, KeptObject
 from cluster.data.deletions.selection import CLUSTER_LIMIT, NAMESPACE_LIMIT, Amount
 from cluster.data.kinds import CLAIMS, kind_of
+from cluster.data.points.series import KEEP_POINTS, span_of
 from cluster.machinery.objects import Object, annotations_of, is_being_deleted, labels_of, name_of
 from cluster.machinery.status_errors import AlreadyExists
 from cluster.machinery.timestamps import format_micro_time, parse_time
@@ -47,12 +48,13 @@ class KeptDeletionSettings(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation == DELETE and request.name == NAMESPACE:
             raise refuse(request, f"it has the deletions that can be undone; to keep none, annotate it with {KEEP}=0")
-        old = annotations_of(request.old).get(KEEP) if request.old else None
-        if request.obj is not None and annotations_of(request.obj).get(KEEP) != old:
-            try:
-                records.keep_seconds(request.obj)
-            except ValueError as error:
-                raise refuse(request, f"the annotation {KEEP} must be 0 or a duration: {error}") from error
+        for key, read in ((KEEP, records.keep_seconds), (KEEP_POINTS, span_of)):
+            old = annotations_of(request.old).get(key) if request.old else None
+            if request.obj is not None and annotations_of(request.obj).get(key) != old:
+                try:
+                    read(request.obj)
+                except ValueError as error:
+                    raise refuse(request, f"the annotation {key} must be 0 or a duration: {error}") from error
 
 
 class KeptDeletions(Plugin):

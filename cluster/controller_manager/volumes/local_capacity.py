@@ -18,7 +18,12 @@ from cluster.api.storage.volume_problems import problems_of
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.volumes.kept_deletions import kept_informer
-from cluster.controller_manager.volumes.local_expectation import directory_of, expected_on, expected_snapshots
+from cluster.controller_manager.volumes.local_expectation import (
+    directory_of,
+    expected_on,
+    expected_snapshots,
+    with_points,
+)
 from cluster.controller_manager.volumes.local_volumes import (
     DiskCapacity,
     NodeDisks,
@@ -30,7 +35,9 @@ from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
 from cluster.controller_manager.volumes.replica_records import RECORDS_KEY, readable_records, records_informer
 from cluster.data.applications.contents import is_marked_lost, is_retained
 from cluster.data.deletions.records import volume_in
-from cluster.machinery.objects import Key, Object, copy_object, is_being_deleted, is_ready
+from cluster.data.points.series import KEEP_POINTS
+from cluster.data.replicas.survival import needs_replica
+from cluster.machinery.objects import Key, Object, annotations_of, copy_object, is_being_deleted, is_ready
 from cluster.machinery.quantity import BINARY_SI, Quantity
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 
@@ -118,6 +125,8 @@ class LocalCapacity:
         self._kept.add_index(_BY_HOME, lambda each: [host_of_volume(kept.volume)] if (kept := volume_in(each)) else [])
         self._kept.add_handler(self._kept_changed, None, self._kept_changed)
         self._claims.add_handler(None, self._claim_changed)
+        self._namespaces = context.informers.of(resources.NAMESPACES)
+        self._namespaces.add_handler(None, self._namespace_changed)
         self._classes.add_handler(self._class_changed, None, self._class_changed)
         self._capacities.add_handler(on_delete=lambda obj: self.controller.queue.add(Key("", _node_of(obj))))
 
@@ -131,9 +140,17 @@ class LocalCapacity:
     def _claim_changed(self, old: Object, new: Object) -> None:
         if (rejecting := annotation(old, SELECTED_NODE)) and not annotation(new, SELECTED_NODE):
             self.controller.queue.add(Key("", rejecting))
-        states = [(is_marked_lost(claim), is_retained(claim), is_being_deleted(claim)) for claim in (old, new)]
+        states = [
+            (is_marked_lost(claim), is_retained(claim), is_being_deleted(claim), needs_replica(claim))
+            for claim in (old, new)
+        ]
         if states[0] != states[1] and (volume := self._volumes.get(Key("", new["spec"].get("volumeName") or ""))):
             self._volume_changed(volume)
+
+    def _namespace_changed(self, old: Object, new: Object) -> None:
+        if annotations_of(old).get(KEEP_POINTS) != annotations_of(new).get(KEEP_POINTS):
+            for node in self._nodes.list():
+                self.controller.enqueue(node)
 
     def _records_changed(self, old: Object, new: Object) -> None:
         before, after = _replicas_in(old), _replicas_in(new)
@@ -192,7 +209,9 @@ class LocalCapacity:
         others = [volume for each in on_disk for volume in self._volumes.by_index(_BY_DIRECTORY, each)]
         replicas = _replicas_in(self._records.get(RECORDS_KEY)).get(name, ())
         kept = filter(None, map(volume_in, self._kept.by_index(_BY_HOME, host)))
-        expected = expected_on(host, self._volumes.by_index(_BY_HOME, host), others, self._claims.get, replicas, kept)
+        own = self._volumes.by_index(_BY_HOME, host)
+        expected = expected_on(host, own, others, self._claims.get, replicas, kept)
+        expected = with_points(expected, [*own, *others], self._claims.get, self._namespaces.get)
         expected |= expected_snapshots(contents, on_disk)
         disk = await self._disks.expect(name, expected)
         return disk, not disk.volumes.keys() <= expected.keys()

@@ -2,11 +2,16 @@
 
 from collections.abc import Callable, Iterable
 
+import msgspec
+
 from cluster.api.storage.claims import is_bound_to
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolume, ExpectedVolumes
 from cluster.api.storage.local_volumes import host_of_volume
 from cluster.data.applications.contents import is_marked_lost, is_retained
-from cluster.data.deletions.records import KeptVolume
+from cluster.data.deletions.records import NAMESPACE, KeptVolume
+from cluster.data.kinds import is_drill_namespace
+from cluster.data.points.series import DEFAULT_SPAN, span_of
+from cluster.data.replicas.survival import needs_replica
 from cluster.machinery.objects import Key, Object, is_being_deleted, key_of, name_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 
@@ -56,6 +61,34 @@ def _own(volume: Object, claim_of: Callable[[Key], Object | None]) -> ExpectedVo
     if is_marked_lost(claim) or is_being_deleted(claim):
         return ExpectedVolume(Expect.OPTIONAL, str(key_of(claim)))
     return ExpectedVolume(Expect.KEPT if is_retained(claim) else Expect.NEEDED, str(key_of(claim)))
+
+
+def with_points(
+    expected: ExpectedVolumes,
+    volumes: Iterable[Object],
+    claim_of: Callable[[Key], Object | None],
+    namespace_of: Callable[[Key], Object | None],
+) -> ExpectedVolumes:
+    """
+    Add the setting for points to the volumes of applications, which are those that could have a replica.
+
+    A replica gets it too, because it keeps the points from before a switch.
+    """
+    expected = dict(expected)
+    for volume in volumes:
+        holder, name = volume["spec"].get("claimRef") or {}, name_of(volume)
+        claim = claim_of(Key(holder.get("namespace") or "", holder.get("name") or ""))
+        is_here = name in expected and expected[name].expect is not Expect.ELSEWHERE
+        if is_here and claim is not None and is_bound_to(volume, claim) and needs_replica(claim):
+            own, default = (
+                namespace_of(Key("", each)) or {"metadata": {"name": each}} for each in (holder["namespace"], NAMESPACE)
+            )
+            try:
+                seconds = 0 if is_drill_namespace(own) else int(span_of(own, default).total_seconds())
+            except ValueError:  # admission rejects it, but not in an earlier release
+                seconds = int(DEFAULT_SPAN.total_seconds())
+            expected[name] = msgspec.structs.replace(expected[name], points=seconds)
+    return expected
 
 
 def expected_snapshots(contents: Iterable[Object], on_disk: Iterable[str]) -> ExpectedVolumes:

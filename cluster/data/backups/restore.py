@@ -32,11 +32,9 @@ from cluster.data.applications.changes.saved_objects import SavedObjects, restor
 from cluster.data.applications.changes.session import Session, open_session
 from cluster.data.applications.changes.stopping import (
     pods_using,
-    require_no_dead_node,
     resume_workloads,
     stopped_workloads,
     wait_until_unused,
-    workloads_using,
 )
 from cluster.data.applications.claim_groups import ClaimGroup, only
 from cluster.data.applications.contents import ClaimSet, contents_of, copy_of, is_lost, is_retained
@@ -78,6 +76,8 @@ from cluster.data.kinds import (
     kind_of,
     title_of,
 )
+from cluster.data.points.history import Point
+from cluster.data.points.restoring import fetch, replace_files
 from cluster.data.repositories.repository import PASSWORD, Repository
 from cluster.machinery.objects import Object, annotations_of, name_of
 from cluster.machinery.status_errors import Forbidden, NotFound
@@ -117,6 +117,8 @@ class RestoreRequest:
     """Whether the claims may bind volumes that an administrator has provided."""
     holds: bool | None = None
     """Whether the objects wait for a release. By default they do in another namespace, or if they did in the backup."""
+    point: Point | None = None
+    """It has the claims that get their files from a recovery point, because that is newer than the backup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,6 +159,8 @@ class Restored:
     doubt: str = ""
     """That the backup is inconsistent, or that a newer one is."""
     hold: holding.Hold | None = None
+    previous_point: str = ""
+    """The name of the point with the files that a recovery point has replaced."""
 
 
 async def find_backup(client: ApiClient, request: RestoreRequest) -> Found:
@@ -188,6 +192,7 @@ async def restore_application(
     If the choice names claims, no other object is restored.
     """
     namespace, overwrite = request.namespace, request.existing_data is not ExistingData.FAIL
+    point, newer = request.point, list(request.point.claims if request.point else ())
     request = dataclasses.replace(request, may_bind_volumes=privileged)
     await invalidate_marks(client, namespace)
     found = whole = await find_backup(client, request)
@@ -212,6 +217,7 @@ async def restore_application(
     async with open_session(client, namespace) as session:
         present = await _claims(session)
         claims = list(record.snapshots) if overwrite else _claims_to_restore(backup, present, record, report)
+        claims = [name for name in claims if name not in newer]
         await invalidate_marks(client, namespace, also=claims if overwrite else ())
         in_the_way = [name for name in claims if name in present and not is_lost(present[name])]
         running = [pod for pod in await pods_using(client, namespace, in_the_way) if pod["spec"].get("nodeName")]
@@ -221,9 +227,12 @@ async def restore_application(
         if stale and not overwrite:
             raise _would_be_adopted(stale[0], "")
         await require_classes(client, request, record, ())  # before anything is stopped
-        await _stop_users(session, [*claims, *stale])
+        if point:
+            await fetch(client, namespace, point, report)
+        await session.stop_users([*claims, *stale, *newer])
         created = await _provide_claims(session, request, found, claims, backup.name, report, stale=stale)
         previous = await _restore_files(session, request, found, claims, backup.name, report)
+        previous_point = await replace_files(session, point, report) if point else ""
         try:
             holds = is_copy if request.holds is None else request.holds
             hold = await _hold(client, request, wanted, privileged=privileged) if holds else None
@@ -232,7 +241,7 @@ async def restore_application(
                     client, hold.objects if hold else wanted, namespace, request.storage_classes, author
                 )
         finally:
-            await resume_workloads(client, await stopped_workloads(client, namespace, record.snapshots))
+            await resume_workloads(client, await stopped_workloads(client, namespace, [*record.snapshots, *newer]))
     for title in objects.created:
         if title.startswith(f"{SCHEDULES.kind} "):
             report(f"{WARNING}{title} is suspended. If this copy is to be backed up, set its spec.suspend to false.")
@@ -245,7 +254,7 @@ async def restore_application(
     created += [title_of(obj) for obj in shared if obj["kind"] == _CLASSES.kind]
     existing = [title for title in objects.existing if title not in (*created, f"Namespace {namespace}", _ACCOUNT)]
     result = Created(created + objects.created, [*existing, *map(title_of, skipped)])
-    return Restored(backup, result, previous, found.doubt(request.choice), hold)
+    return Restored(backup, result, previous, found.doubt(request.choice), hold, previous_point)
 
 
 async def _hold(
@@ -270,7 +279,7 @@ async def restore_volumes(client: ApiClient, request: RestoreRequest, found: Fou
             raise _would_be_adopted(adoptable[0], "Set spec.existingData to SetAside.")
         if request.stop_workloads:
             await require_classes(client, request, found.record, ())
-            await _stop_users(session, [*claims, *lacking, *adoptable], will_set_aside=sets_aside)
+            await session.stop_users([*claims, *lacking, *adoptable], will_set_aside=sets_aside)
         others = present.values() if sets_aside and claims else ()
         found_stale = await find_stale_claims(client, others, _saved_claims(found.record), request.choice.claims)
         stale = [*adoptable, *map(name_of, found_stale)]
@@ -384,15 +393,6 @@ def _claims_to_restore(backup: Backup, present: Mapping[str, Object], record: Re
         else:
             claims.append(name)
     return claims
-
-
-async def _stop_users(session: Session, claims: Collection[str], *, will_set_aside: bool = False) -> None:
-    """Stop Jobs too, because what they write would be replaced, and one may be waiting for a lost claim."""
-    client, namespace = session.client, session.namespace
-    if not will_set_aside:
-        await require_no_dead_node(client, await pods_using(client, namespace, claims))
-    await session.stop(await workloads_using(client, namespace, claims, with_jobs=True))
-    await wait_until_unused(client, namespace, claims, will_set_aside=will_set_aside)
 
 
 async def invalidate_marks(client: ApiClient, namespace: str, also: Collection[str] = ()) -> None:

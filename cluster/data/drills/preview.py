@@ -21,6 +21,7 @@ from cluster.data.copies.copiers.copier import watched
 from cluster.data.drills.recovery import NotReady, Point, Recovery
 from cluster.data.errors import BackupError
 from cluster.data.kinds import is_drill_namespace
+from cluster.data.points import history
 from cluster.data.repositories.repository import Repository
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import ApiError
@@ -49,12 +50,13 @@ async def start_preview(
     client: ApiClient,
     namespace: str,
     spec: Object,
-    repository: Repository,
+    repository: Repository | None,
     *,
     keep: dt.timedelta,
     backup: str = "",
     copy: str = "",
     objects: Sequence[Object] | None = None,
+    point: history.Point | None = None,
     report: Report,
     show: Callable[[str], Awaitable[None]],
 ) -> Preview:
@@ -62,14 +64,15 @@ async def start_preview(
     Replace the application's preview, and keep the new one for `keep` after it has started.
 
     `spec` is a Drill's, without a check. `backup` names a backup, and `copy` a recovery point of the warm standby.
+    A `point` of the application's own nodes needs no repository.
     """
     check_duration(keep)
     if backup and copy:
         raise BackupError("a preview starts from either a backup or a copy")
-    if repository.claim:
+    if repository and repository.claim:
         why = "a preview runs in another namespace, which cannot mount the repository's claim"
         raise BackupError(why, "Use a repository in S3 or in a directory.")
-    recovery = Recovery(client, namespace, spec, repository, report, show, Point(backup, copy, objects))
+    recovery = Recovery(client, namespace, spec, repository, report, show, Point(backup, copy, objects, point))
     deadline = utc_now() + dt.timedelta(seconds=timeout_of(spec)) + _START_MARGIN
     temporary = await create_namespace(client, namespace, deadline)
     try:

@@ -19,9 +19,9 @@ from cluster.data.applications.changes.creation import Author, copy_result
 from cluster.data.applications.changes.privileges import EXCEEDS, find_privileged, namespace_administrator
 from cluster.data.applications.changes.provided_volumes import provided_claim, read_storage
 from cluster.data.applications.changes.saved_objects import SavedObjects, with_saved
-from cluster.data.applications.contents import ClaimSet
-from cluster.data.applications.objects import in_creation_order, is_generated, runs_pods
-from cluster.data.applications.selection import list_all
+from cluster.data.applications.contents import ClaimSet, is_retained
+from cluster.data.applications.objects import cleaned, in_creation_order, is_generated, runs_pods
+from cluster.data.applications.selection import list_all, read_application
 from cluster.data.backups.backup import WARNING, Report
 from cluster.data.backups.drill_schedule import (
     FROM_BACKUP,
@@ -39,11 +39,14 @@ from cluster.data.backups.isolation.names import Names, public_name_aliases, ser
 from cluster.data.backups.isolation.objects import CannotIsolate
 from cluster.data.backups.isolation.readiness import CannotStart, CheckFailed, Readiness
 from cluster.data.backups.restore import Found, RestoreRequest, find_backup, restore_volumes
+from cluster.data.copies.instant.copies import InstantCopies
 from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, KEYED_KINDS, kind_of, title_of
+from cluster.data.points import history
+from cluster.data.points.restoring import fetch
 from cluster.data.repositories.repository import Repository
 from cluster.data.standbys.record import StandbyCopy
-from cluster.data.standbys.storage import clone_copy, read_copy
+from cluster.data.standbys.storage import clone_copy, create_beside, read_copy
 from cluster.data.waiting import for_each, wait_until
 from cluster.machinery.objects import Object, copy_object, name_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
@@ -67,6 +70,8 @@ class Point:
     copy: str = ""
     objects: Sequence[Object] | None = None
     """In place of those in the Secret `objectsFrom`."""
+    on_nodes: history.Point | None = None
+    """One of the application's own recovery points. It needs no repository."""
 
 
 class NotReady(BackupError):
@@ -79,7 +84,7 @@ class Recovery:
         client: ApiClient,
         source: str,
         spec: Object,
-        repository: Repository,
+        repository: Repository | None,
         report: Report,
         show: Callable[[str], Awaitable[None]],
         preview: Point | None = None,
@@ -175,6 +180,10 @@ class Recovery:
     async def _restore(self) -> tuple[list[Object], Object]:
         """Fill the claims. Return the other objects, and the fields that say where the data came from."""
         spec = self._spec
+        if (point := self._point.on_nodes) is not None:
+            return await self._clone_point(point), {"source": FROM_COPY, "dataTime": format_time(point.time)}
+        if self._repository is None:
+            raise BackupError("a recovery needs a repository or a recovery point")
         request = RestoreRequest(
             namespace=self._namespace,
             source_namespace=self._source,
@@ -196,10 +205,7 @@ class Recovery:
             if kind_of(obj) == CLAIMS.kind and (copy or request.choice.claims.includes(name_of(obj)))
         ]
         objects = await self._objects(saved, copy.saved if copy else (), list(map(name_of, claims)))
-        storage = await read_storage(self._client)
-        for obj in (*claims, *objects):
-            if claim := provided_claim(obj, self._namespace, storage):
-                raise CannotIsolate(f"claim {claim} needs an existing volume, and a drill uses only new ones")
+        await self._require_new_volumes([*claims, *objects])
         await self._require_unprivileged(objects, [*saved, *(copy.saved if copy else ())])
         if copy is not None or found is None:
             self._began = monotonic()  # a failover from the copy does not open the repository
@@ -214,6 +220,34 @@ class Recovery:
             self.limits.append(f"it used the last good backup, and not the newer {found.passed_over.name}")
         await restore_volumes(self._client, request, found, f"drill/{found.backup.name}", self._report)
         return objects, {"source": FROM_BACKUP, "backup": found.backup.name, "dataTime": format_time(found.backup.time)}
+
+    async def _clone_point(self, point: history.Point) -> list[Object]:
+        """Create claims with the point's files, and return today's other objects. No data is copied."""
+        client, into, copies = self._client, self._namespace, InstantCopies(self._client, self._source)
+        live = (await read_application(client, self._source, cluster_scoped=False, with_excluded=True)).objects
+        claims = {name_of(obj): obj for obj in live if kind_of(obj) == CLAIMS.kind and not is_retained(obj)}
+        if gone := point.claims.keys() - claims.keys():
+            raise BackupError(f"claim {min(gone)} was deleted meanwhile")
+        empty = [claim for name, claim in claims.items() if name not in point.claims]
+        self.limits += [f"claim {name_of(claim)} is empty, because the point does not have it" for claim in empty]
+        objects = [*empty, *await self._objects(live, (), list(claims))]
+        await self._require_new_volumes([*(claims[name] for name in point.claims), *objects])
+        await self._require_unprivileged(objects, live)
+        await fetch(client, self._source, point, self._report)
+
+        async def clone(name: str) -> None:
+            await create_beside(client, claims[name], cleaned(claims[name], into))
+            await copies.share(name, copy := point.claims[name].copy, name, into)
+            await InstantCopies(client, into).activate(name, copy, replace=True)
+
+        await for_each(point.claims, clone)
+        return objects
+
+    async def _require_new_volumes(self, objects: Sequence[Object]) -> None:
+        storage = await read_storage(self._client)
+        for obj in objects:
+            if claim := provided_claim(obj, self._namespace, storage):
+                raise CannotIsolate(f"claim {claim} needs an existing volume, and a drill uses only new ones")
 
     async def _find(self, request: RestoreRequest) -> Found | None:
         """Return None if a named copy has to do without the repository."""

@@ -3,15 +3,14 @@
 import datetime as dt
 from collections.abc import Sequence
 
+from cluster.data.points.series import DENSE, GAP, thinned
 from cluster.data.standbys.record import StandbyCopy
 
 MAX_POINTS = 56
 """A volume has room for these, and for the copies that are in use."""
-_GAP, _DENSE = dt.timedelta(minutes=1), dt.timedelta(minutes=15)
-LOCAL_TIME = _DENSE
+LOCAL_TIME = DENSE
 """How long the source keeps a point too. Each one makes the kernel's count of the volume's space slower."""
-_QUARTERS = dt.timedelta(hours=2)
-_COARSE_POINTS, _ENDS = 12, 3
+_ENDS = 3
 
 
 def with_point(
@@ -25,18 +24,14 @@ def with_point(
     """
     points, needed = list(series), {suspicion.point for suspicion in current.suspected.values()}
     if previous is not None and previous.until is not None and all(point.name != previous.name for point in series):
-        is_due = not series or (current.until or current.time) - series[-1].time > _GAP
+        is_due = not series or (current.until or current.time) - series[-1].time > GAP
         points += [previous] if is_due or _is_end(previous, current) or previous.name in needed else []
     points = [point for point in points if current.time - point.time < span or point.name in needed]
     if not span:
         return [point for point in points if point.name in needed]
     following = [*points[1:], current][: len(points)]
     ends = [point.name for point, later in zip(points, following, strict=True) if _is_end(point, later)]
-    kept = {*needed, *ends[-_ENDS:], *(point.name for point in points if current.time - point.time <= _DENSE + _GAP)}
-    for step, reach in ((_DENSE, _QUARTERS), (span / _COARSE_POINTS, span)):
-        # The first point of a period stays the first, so each one is thinned only once.
-        first = {point.time.timestamp() // step.total_seconds(): point for point in reversed(points)}
-        kept |= {point.name for point in first.values() if current.time - point.time <= reach}
+    kept = {*needed, *ends[-_ENDS:], *thinned({point.name: point.time for point in points}, current.time, span)}
     return [point for point in points if point.name in kept][-MAX_POINTS:]
 
 

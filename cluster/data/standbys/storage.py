@@ -390,7 +390,8 @@ async def _clone(storage: StandbyStorage, into: str, point: str) -> StandbyCopy 
         raise BackupError("the record of the standby's copy names a volume that is not the standby's")
     manifests = copy.claims
     await for_each(
-        standby_claims, lambda name: _create_beside(storage, standby_claims[name], cleaned(manifests[name], into))
+        standby_claims,
+        lambda name: create_beside(storage.client, standby_claims[name], cleaned(manifests[name], into)),
     )
     if (copy := await read()) is None:
         return None
@@ -403,13 +404,13 @@ async def _clone(storage: StandbyStorage, into: str, point: str) -> StandbyCopy 
     return copy
 
 
-async def _create_beside(storage: StandbyStorage, standby_claim: Object, manifest: Object) -> None:
-    manifest["metadata"].setdefault("annotations", {})[SELECTED_NODE] = await storage.copies.node_of(
-        name_of(standby_claim)
-    )
+async def create_beside(client: ApiClient, other: Object, manifest: Object) -> None:
+    """Create a claim with a volume on the node of another claim, so that it can share that one's copies."""
+    node = await InstantCopies(client, key_of(other).namespace).node_of(name_of(other))
+    manifest["metadata"].setdefault("annotations", {})[SELECTED_NODE] = node
     with contextlib.suppress(AlreadyExists):
-        await storage.client.create(CLAIMS, manifest)
-    await wait_until_bound(storage.client, *key_of(manifest))
+        await client.create(CLAIMS, manifest)
+    await wait_until_bound(client, *key_of(manifest))
 
 
 async def wait_until_bound(client: ApiClient, namespace: str, name: str) -> None:

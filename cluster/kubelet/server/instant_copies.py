@@ -3,6 +3,7 @@ The API of the instant copies of Btrfs volumes, below /hanse. Its client is clus
 
     PUT    copies/COPY?volumes=A,B                        take a copy of these volumes at one instant
     GET    survey?copies=A/COPY,B/COPY                    {"present": […], "unchanged": […]}
+    GET    points?volumes=A,B                             {A: {"points": […], "obstacle": …}}; a point is a copy
     GET    volumes/NAME/copies                            {"copies": [{"name": …, "id": …, "time": …}], "incomplete": …}
     PUT    volumes/NAME/copies/COPY?source=NAME           share another volume's copy
     PUT    volumes/NAME/copies/COPY/activate?replace=yes  423 if a pod uses the volume, 412 if it has files
@@ -97,6 +98,8 @@ def _work(volumes: BtrfsVolumes, call: Call) -> Callable[[], object]:
         case "GET", ["survey"]:
             pairs = (each.partition("/") for each in query.get("copies", "").split(","))
             work = partial(_survey, volumes, [(volume_name(volume), copy_name(name)) for volume, _, name in pairs])
+        case "GET", ["points"]:
+            work = partial(_points, volumes, list(map(volume_name, query.get("volumes", "").split(","))))
         case "GET", ["volumes", volume, "copies"]:
             work = partial(_list, volumes, volume_name(volume))
         case "PUT", ["volumes", volume, "copies", name]:
@@ -148,6 +151,12 @@ def _list(volumes: BtrfsVolumes, volume: str) -> object:
         "slowdown": volumes.cpu_waits.slowdown,
         "cleaning": volumes.cleaning.seconds,
     }
+
+
+def _points(volumes: BtrfsVolumes, names: list[str]) -> object:
+    present = set(names).intersection(volumes.store.volumes() if volumes.store.pool.open() else ())
+    obstacles = volumes.points.obstacles
+    return {name: {"points": volumes.store.points(name), "obstacle": obstacles.get(name, "")} for name in present}
 
 
 def _survey(volumes: BtrfsVolumes, copies: list[tuple[str, str]]) -> object:

@@ -1,5 +1,5 @@
 """
-What the API expects on this disk, and how the disk differs from that. Only `problems` and `claims` do not block.
+What the API expects on this disk, and how the disk differs from that. Only `check` and its changes block.
 
 The expectation is stored apart from the volumes, so a node that boots without their disk knows that immediately.
 """
@@ -38,6 +38,9 @@ class Inventory:
     def problems(self) -> list[VolumeProblem]:
         """Return the result of the last check."""
         return self._problems
+
+    def expected(self) -> ExpectedVolumes:
+        return self._expected
 
     def claims(self) -> dict[str, str]:
         return {name: volume.claim for name, volume in self._expected.items()}

@@ -4,6 +4,7 @@ The volumes of deleted claims, which stay in their place while the deletion can 
 They reserve nothing, and give way to everything else. Methods raise OSError.
 """
 
+import datetime as dt
 import logging
 from collections.abc import Collection
 
@@ -12,6 +13,7 @@ import msgspec
 from cluster.api.storage.expected_volumes import Expect, ExpectedVolumes
 from cluster.kubelet.volumes.local_copies import RESERVATIONS
 from cluster.kubelet.volumes.local_usage import KEPT, RETAINED, LocalUsage
+from cluster.machinery.timestamps import parse_time
 from cluster.process.atomic_file import write_atomically
 
 log = logging.getLogger(__name__)
@@ -43,6 +45,10 @@ class KeptVolumes:
         marks = [(name, mark) for name in self._usage.marked(KEPT) if (mark := self.mark_of(name))]
         marks.sort(key=lambda each: each[1].deleted)
         return {name: mark.bytes for name, mark in marks if not mark.is_undone}
+
+    def oldest(self) -> dt.datetime | None:
+        """Return when the claim of the volume that would give way next was deleted."""
+        return next((parse_time(mark.deleted) for name in self.sizes() if (mark := self.mark_of(name))), None)
 
     def follow(self, expected: ExpectedVolumes, present: Collection[str]) -> list[str]:
         """Mark the volumes as the API expects them, and return those that are newly kept."""

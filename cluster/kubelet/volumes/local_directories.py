@@ -32,7 +32,7 @@ from cluster.kubelet.volumes.inventory import Inventory
 from cluster.kubelet.volumes.kept_volumes import KeptVolumes
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked, reserved_bytes
 from cluster.kubelet.volumes.local_images import grow_image, make_image
-from cluster.kubelet.volumes.local_usage import KEPT, RETAINED, Disk, LocalUsage, in_units
+from cluster.kubelet.volumes.local_usage import FRESH_SECONDS, KEPT, RETAINED, Disk, LocalUsage, in_units
 from cluster.kubelet.volumes.mounts import kernel_lacks
 from cluster.kubelet.volumes.survey import NAME
 from cluster.kubelet.volumes.volume import InUse, VolumeError
@@ -83,10 +83,13 @@ class LocalDirectories:
         self._root, self._is_used = root, is_used
         self._lock = asyncio.Lock()
         self.usage = LocalUsage(root)
-        self.btrfs = BtrfsVolumes(self.usage, is_used, freezers, self._lock, lambda: self._read_capacity().available)
+        self.btrfs = BtrfsVolumes(
+            self.usage, is_used, freezers, self._lock, lambda age: self._read_capacity(age).available
+        )
         self._store, self._pool = self.btrfs.store, self.btrfs.store.pool
         self.inventory = Inventory(root, self._store, inventory_file)
         self._kept, self.btrfs.make_room = KeptVolumes(self.usage), self._make_room
+        self._points, self.btrfs.points.expected = self.btrfs.points, self.inventory.expected
         self._freeing = (-math.inf, 0)
         """When a kept Btrfs volume last gave way, and the bytes of those that did so recently."""
         self._btrfs_failure = (0.0, "")
@@ -248,7 +251,7 @@ class LocalDirectories:
             await asyncio.sleep(CHECK_SECONDS)
 
     async def make_room(self) -> None:
-        """Delete the oldest kept volumes if the disk or the Btrfs volumes lack room."""
+        """Delete recovery points and the oldest kept volumes if the disk or the Btrfs volumes lack room."""
         try:
             async with self._lock:
                 await run_uninterrupted(asyncio.to_thread(self._make_room))
@@ -291,14 +294,20 @@ class LocalDirectories:
         return False
 
     def _make_room(self) -> bool:
-        """Return whether room is being freed."""
-        if not self._kept.sizes():
+        """Return whether room is being freed. Points go first, then replaced files and kept volumes by their age."""
+        if not (self._kept.sizes() or self._points.exist()):
             return monotonic() < self._freeing[0] + _FREEING_SECONDS
         disk, space = self.usage.disk(), self.btrfs.space
-        freeing, lacking = self._being_freed(disk), disk.lacking
+        freeing, in_pool = self._being_freed(disk), 0
         if self._pool.open() and not self._pool.mover.is_active and (space.spare() < 0 or space.is_short()):
             space.fit()
-            lacking = max(lacking, -space.spare(), int(space.is_short())) if self._pool.open() else lacking
+            in_pool = max(-space.spare(), int(space.is_short()), 0) if self._pool.open() else 0
+        lacking, in_points = max(disk.lacking, in_pool), self._points.on_disk()
+        is_for_points = in_pool > freeing or (lacking > freeing and in_points > 0)
+        if is_for_points and self._points.give_way(self._kept.oldest()):
+            if disk.lacking > freeing and in_points > freeing and not self._pool.is_native:
+                self._freeing = monotonic(), in_points
+            return True
         inodes = os.statvfs(self._root)
         lacks_inodes = inodes.f_favail < inodes.f_files * _FREE_INODES // 100
         if freeing and lacking > 0 and self._pool.open() and not self._pool.mover.is_active:
@@ -355,12 +364,15 @@ class LocalDirectories:
         )
 
     def _with_kept(self, capacity: DiskCapacity) -> DiskCapacity:
-        """Return the capacity as it will be when the kept volumes have given way."""
+        """Return the capacity as it will be when the points and the kept volumes have given way."""
         kept = self._kept.sizes()
         total, in_btrfs = sum(kept.values()), sum(size for name, size in kept.items() if self.usage.is_btrfs(name))
         for_btrfs = total if capacity.btrfs else in_btrfs + (total - in_btrfs) * 4 // 5
         if kept and not capacity.btrfs and self.usage.reserved_in_btrfs().keys() <= kept.keys():
             total += min(max(self._pool.size - in_btrfs, 0), _IMAGE_OVERHEAD)  # the image goes with its last volume
+        else:
+            total += (in_points := self._points.on_disk())
+            for_btrfs += in_points * capacity.btrfs
         return capacity._replace(
             available=capacity.available + total,
             available_for_btrfs=capacity.available_for_btrfs + for_btrfs,
@@ -520,11 +532,15 @@ class LocalDirectories:
             while needed > (available := part(self._read_capacity())) and self._give_way(1):
                 pass
             return available
+        in_points = self._points.on_disk()
         if as_image:
-            self._give_way(needed - part(capacity))
+            if in_points:
+                self._points.give_up_routine(for_seconds=2 * _SHRINKING_SECONDS)
+                self.btrfs.space.shrink_soon()
+            self._give_way(needed - part(capacity) - in_points)
             return part(self._read_capacity())
         on_disk = (size for name, size in self._kept.sizes().items() if capacity.btrfs or not self.usage.is_btrfs(name))
-        self._give_way(needed - part(capacity) - sum(on_disk))
+        self._give_way(needed - part(capacity) - in_points - sum(on_disk))
         return offered
 
     def _provide_btrfs(self, name: str, size: int) -> None:
@@ -557,7 +573,7 @@ class LocalDirectories:
         except OSError as error:  # the disk is full
             log.warning("cannot record the deletion of volume %s: %s", name, error)
 
-    def _read_capacity(self) -> DiskCapacity:
+    def _read_capacity(self, age: float = FRESH_SECONDS) -> DiskCapacity:
         self._reservations.mkdir(mode=0o700, parents=True, exist_ok=True)
         disk = self.usage.disk()
         capacity, free = disk.capacity, disk.free
@@ -567,15 +583,15 @@ class LocalDirectories:
         # Used space is already excluded from `free`, so subtract only the unused part of each reservation.
         is_native = self._pool.is_native
         apart = {*(self.usage.retained() if is_native else self.usage.reserved_in_btrfs()), *self._kept.sizes()}
-        unused = sum(max(0, size - self._used(name)) for name, size in reserved.items() if name not in apart)
+        unused = sum(max(0, size - self._used(name, age)) for name, size in reserved.items() if name not in apart)
         kept_free = max(capacity * RESERVED_SHARE // 100, disk.threshold)
         available = free - unused - kept_free
         for_btrfs = available if is_native else self.btrfs.space.reservable(available)
         for_images = min(available, free - unused - disk.threshold - disk.margin)
         return DiskCapacity(capacity, available, reserved, is_native, for_btrfs, for_images)
 
-    def _used(self, name: str) -> int:
-        if (used := self.usage.used(name)) or not self._has_subvolume(name):
+    def _used(self, name: str, age: float) -> int:
+        if (used := self.usage.recent(name, age).bytes) or not self._has_subvolume(name):
             return used
         return self.btrfs.space.in_copies(name)
 

@@ -11,6 +11,7 @@ from cluster.clock import utc_now
 from cluster.data.copies.copiers.instant import STANDBY_PREFIX, InstantCopier
 from cluster.data.copies.instant.copies import InstantCopies
 from cluster.data.errors import BackupError
+from cluster.data.standbys.local_points import keep_locally
 from cluster.data.standbys.provision import Wanted, provide
 from cluster.data.standbys.record import StandbyCopy
 from cluster.data.standbys.series import difference, replaced_in_points, with_point
@@ -19,7 +20,6 @@ from cluster.data.waiting import for_each
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.timestamps import format_time
 from federation.api.records.state import Kind, Point
-from federation.applications.standby.local_points import keep_locally
 from federation.placement.policies import WarmStandby
 
 log = logging.getLogger(__name__)

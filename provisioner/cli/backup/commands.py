@@ -16,10 +16,11 @@ from cluster.data.backups.history.lines import Backup, Consistency
 from cluster.data.backups.history.retention import PERIODS
 from cluster.data.backups.schedules import describe_reading_in_place
 from cluster.data.errors import BackupError
+from cluster.data.points.series import is_point
 from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import ApiError
 from cluster.wording import format_columns, pluralize, printable
-from provisioner.cli.backup import deletions
+from provisioner.cli.backup import deletions, points
 from provisioner.cli.backup.files import fetch, files
 from provisioner.cli.backup.lost import restore_lost
 from provisioner.cli.backup.release import release
@@ -133,9 +134,9 @@ def create(selector: Selector, consistency: Consistency | None, **given: Any) ->
 @ANY_SOURCE
 def list_(**given: Any) -> None:
     """
-    List the backups of a namespace, oldest first.
+    List the backups and recovery points of a namespace.
 
-    Without --repository, list the deletions that can be undone, by default in all namespaces.
+    Without --repository, list the points and the deletions that can be undone. Without --namespace, list all deletions.
     """
     if given["repository"] is None:
         deletions.list_deletions(given)
@@ -143,8 +144,8 @@ def list_(**given: Any) -> None:
     with targeting("cannot list the backups", given) as target:
         backups = target.run(lambda client: list_backups(client, target.namespace, target.repository, target.image))
         rows = [("NAME", "TIME", "CONSISTENCY", "OBJECTS", "CLAIMS", "SIZE", "ORIGIN", "NOTE"), *map(_row, backups)]
-        lines = format_columns(rows)
-        target.print_result(*(lines if backups else ["There are no backups."]), backups=msgspec.to_builtins(backups))
+        lines, (more, found) = format_columns(rows) if backups else ["There are no backups."], points.listing(target)
+        target.print_result(*lines, *(["", *more] if found else []), backups=msgspec.to_builtins(backups), points=found)
 
 
 def _row(entry: Backup) -> tuple[str, ...]:
@@ -163,7 +164,7 @@ def _row(entry: Backup) -> tuple[str, ...]:
 
 @backup.command()
 @SOURCE
-@click.option("--backup", "chosen", metavar="BACKUP", help="The backup to delete.")
+@click.option("--backup", "chosen", metavar="BACKUP", help="The backup or the recovery point to delete.")
 @deletions.DELETION
 @YES
 def delete(chosen: str | None, sure: bool, **given: Any) -> None:
@@ -173,6 +174,9 @@ def delete(chosen: str | None, sure: bool, **given: Any) -> None:
         return
     if chosen is None:
         raise click.UsageError("Missing option '--backup' or '--deletion'.")
+    if is_point(chosen):
+        points.purge_point(chosen, given, sure=sure)
+        return
     with targeting("cannot delete the backup", given) as target:
         confirm(target.progress, f"This permanently deletes backup {chosen}.", sure=sure, as_json=target.as_json)
         target.run(lambda client: delete_backup(client, target.namespace, target.repository, chosen, target.image))

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from typing import Any
 
 import click
-from click.core import ParameterSource
 
 from cluster.client.rest import ApiClient
 from cluster.data.deletions import undo
@@ -15,22 +14,13 @@ from cluster.data.deletions.undo import LAST, Files
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time, parse_time
 from cluster.wording import format_columns, printable
-from provisioner.cli.backup.target import connecting
+from provisioner.cli.backup import points
+from provisioner.cli.backup.target import allow_only, connecting
 from provisioner.cli.frame import confirm
 
 DELETION = click.option(
     "--deletion", metavar="DELETION", help=f"A deletion that the cluster keeps, or `{LAST}`. It needs no repository."
 )
-_COMMON = ("name", "namespace", "kubeconfig", "user", "as_json", "sure", "deletion")
-
-
-def allow_only(subject: str, *names: str) -> None:
-    """Reject the options of the current command that do not apply to deletions."""
-    context = click.get_current_context()
-    for parameter in context.command.params:
-        is_given = context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
-        if is_given and parameter.name not in (*_COMMON, *names):
-            raise click.UsageError(f"{parameter.opts[0]} cannot be used {subject}.")
 
 
 def _summary(deletion: Deletion, files: Mapping[str, Files]) -> Object:
@@ -72,8 +62,14 @@ def list_deletions(given: dict[str, Any]) -> None:
     with connecting("cannot list the deletions", given) as target:
         deletions, files = target.run(read)
         rows = [("DELETION", "TIME", "EXPIRES", "CLAIMS", "WHAT"), *(_row(each, files) for each in deletions)]
+        lines, found = (
+            points.listing(target) if target.namespace else (["To list recovery points, add --namespace."], [])
+        )
         target.print_result(
+            *lines,
+            "",
             *(format_columns(rows) if deletions else ["No deletion is kept. To list backups, add --repository."]),
+            points=found,
             deletions=[_summary(each, files) for each in deletions],
         )
 

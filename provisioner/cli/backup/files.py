@@ -23,7 +23,7 @@ from cluster.wording import format_columns
 from provisioner.cli.backup import deletions
 from provisioner.cli.backup.local_file import new_file, require_free
 from provisioner.cli.backup.restore import parsed_time
-from provisioner.cli.backup.target import SOURCE, Connection, Target, connecting, targeting
+from provisioner.cli.backup.target import SOURCE, Connection, Target, allow_only, connecting, targeting
 
 T = TypeVar("T")
 _LETTERS = {Kind.FILE: "-", Kind.DIRECTORY: "d", Kind.LINK: "l", Kind.OTHER: "?"}
@@ -118,7 +118,7 @@ def _connecting(failure: str, given: dict[str, Any]) -> Iterator[Connection]:
     if given["chosen"] and given["at"]:
         raise click.UsageError("Specify either --backup or --at.")
     if given["deletion"] is not None:
-        deletions.allow_only("with --deletion", "claim", "path", "recursive", "output", "overwrite")
+        allow_only("with --deletion", "claim", "path", "recursive", "output", "overwrite")
     with (targeting if given["deletion"] is None else connecting)(failure, given) as target:
         yield target
 

@@ -14,7 +14,7 @@ from cluster.clock import utc_now
 from cluster.data.applications.contents import ClaimSet
 from cluster.data.applications.selection import list_all
 from cluster.data.backups.backup import WARNING
-from cluster.data.backups.going_back import find_workloads, plan_restore
+from cluster.data.backups.going_back import find_workloads, newer_point, plan_restore
 from cluster.data.backups.history.choice import Choice
 from cluster.data.backups.history.lines import Backup
 from cluster.data.backups.holds.holding import Hold
@@ -25,14 +25,19 @@ from cluster.data.backups.times import parse_time
 from cluster.data.drills.preview import Preview, check_duration, end_preview, start_preview
 from cluster.data.errors import BackupError
 from cluster.data.kinds import SCHEDULES
+from cluster.data.points.finding import find_point
+from cluster.data.points.history import Point
+from cluster.data.points.series import is_point
+from cluster.data.repositories.repository import Repository
 from cluster.durations import parse_duration
 from cluster.machinery.names import dns_subdomain
 from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.wording import printable
-from provisioner.cli.backup import deletions
-from provisioner.cli.backup.target import SOURCE, Target, targeting, valid_name
+from provisioner.cli.backup import deletions, points
+from provisioner.cli.backup.points import local_time
+from provisioner.cli.backup.target import SOURCE, Connection, Target, allow_only, connecting, targeting, valid_name
 from provisioner.cli.frame import YES, confirm
 
 _PREVIEW_SECONDS, _SLOWEST_BYTES_PER_SECOND = 1800, 5 * 2**20
@@ -79,13 +84,17 @@ def _claims(_context: click.Context, _parameter: click.Parameter, names: tuple[s
 @SOURCE
 @deletions.DELETION
 @click.option(
-    "--backup", "chosen", default="", metavar="BACKUP", help="The backup to restore, instead of the last good one."
+    "--backup",
+    "chosen",
+    default="",
+    metavar="BACKUP",
+    help="The backup or the recovery point to restore, instead of the last good backup.",
 )
 @click.option(
     "--at",
     metavar="TIME",
     callback=parsed_time,
-    help="Restore the last good backup that has nothing from after this time or age, such as 14:05 or 10m.",
+    help="Restore the last point or good backup with nothing from after this time or age, such as 14:05 or 10m.",
 )
 @click.option(
     "--claim",
@@ -132,6 +141,8 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
     A restored BackupSchedule is suspended, and a copy in another namespace is held.
     --at and --claim imply --overwrite, after a confirmation.
 
+    With --at, each claim gets the newer of its backup and its recovery point. Points need no --repository.
+
     With --deletion, bring back a deleted claim, Helm release or namespace with every write.
     """
     if given["deletion"] is not None:
@@ -145,6 +156,14 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
         raise click.UsageError(f"--preview cannot be combined with {others[0]}.")
     if keep is not None and given["hold"] is not None:
         raise click.UsageError("--preview cannot be combined with --hold or --no-hold.")
+    if is_point(chosen) or (not given["repository"] and (at or keep is not None)):
+        if keep is None:
+            points.restore_point(chosen, at, given)
+        else:
+            _preview_point(chosen, at, keep, given)
+        return
+    if not given["repository"]:
+        raise click.UsageError("Missing option '--repository', '--at' or '--deletion'.")
     with targeting("the restore failed" if keep is None else "the preview failed", given) as target:
         claims = given["claims"]
         request = RestoreRequest(
@@ -167,18 +186,13 @@ def restore(chosen: str, at: dt.datetime | None, keep: dt.timedelta | None, **gi
         if keep:
             _preview(target, request, keep)
         elif keep is not None:
-            target.run(lambda client: end_preview(client, target.namespace))
-            target.print_result(f"Namespace {target.namespace} has no preview now.", preview=None)
+            _end_preview(target)
         else:
             _restore(target, _confirmed(target, request, sure=given["sure"]) if at or claims else request, given)
 
 
-def _local(time: dt.datetime) -> str:
-    return f"{time.astimezone():%Y-%m-%d %H:%M:%S %Z}"
-
-
 def _describe(backup: Backup) -> str:
-    return f"backup {backup.name}, which has the data of {_local(backup.end)}"
+    return f"backup {backup.name}, which has the data of {local_time(backup.end)}"
 
 
 def _confirmed(target: Target, request: RestoreRequest, *, sure: bool) -> RestoreRequest:
@@ -192,7 +206,12 @@ def _confirmed(target: Target, request: RestoreRequest, *, sure: bool) -> Restor
         target.report(f"This {stops}replaces the files of these claims: {', '.join(plan.replaced)}")
         location = request.repository.of(request.namespace).location
         target.report(f"Their current files are first saved in {location}, as a backup named replaced-…")
-        question = printable(f"This takes namespace {request.namespace} back to backup {plan.backup.name}.")
+    if plan.newer:
+        points.report_plan(target, plan.newer)
+        request = replace(request, point=plan.newer.point)
+    if plan.replaced or plan.newer:
+        sources = [f"backup {plan.backup.name}"] * bool(plan.replaced) + ([plan.newer.point.name] if plan.newer else [])
+        question = printable(f"This takes namespace {request.namespace} back to {' and '.join(sources)}.")
         confirm(target.progress, question, sure=sure, as_json=target.as_json)
         request = replace(request, existing_data=ExistingData.BACK_UP)
     return replace(request, choice=replace(request.choice, backup=plan.backup.name))
@@ -203,6 +222,8 @@ def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> 
     restored = target.run(lambda client: restore_application(client, request, target.report, privileged=privileged))
     existing, previous = [] if claims else restored.objects.existing, restored.previous_data
     undo = previous and shlex.join(_undo_words(request.namespace, previous, given))
+    undo_point = restored.previous_point and points.undo_command(request.namespace, restored.previous_point, given)
+    undo = " && ".join(filter(None, (undo, undo_point)))
     release = shlex.join(_release_words(request.namespace, given))
     hold = restored.hold and {
         "waiting": restored.hold.waiting,
@@ -211,6 +232,11 @@ def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> 
     }
     target.print_result(
         f"Restored {claims and f'{claims} from '}backup {restored.backup.name} into namespace {request.namespace}.",
+        *(
+            [f"These claims have the newer {point.name}: {', '.join(point.claims)}."]
+            if (point := request.point)
+            else []
+        ),
         *([f"Note that {restored.doubt}."] if restored.doubt else []),
         *([f"These objects already existed: {', '.join(existing)}."] if existing else []),
         *([f"To get the replaced files back, run: {undo}"] if undo else []),
@@ -220,7 +246,8 @@ def _restore(target: Target, request: RestoreRequest, given: dict[str, Any]) -> 
         backup=msgspec.to_builtins(restored.backup),
         created=restored.objects.created,
         existing=existing,
-        previous_data=previous,
+        previous_data=previous or restored.previous_point,
+        point=points.summary(request.point) if request.point else None,
         undo=undo,
     )
 
@@ -250,13 +277,42 @@ def _undo_words(namespace: str, previous: str, given: dict[str, Any]) -> Iterato
     yield from ("--backup", previous, "--overwrite", *(["--privileged"] if given["privileged"] else []))
 
 
+def _end_preview(target: Connection) -> None:
+    target.run(lambda client: end_preview(client, target.namespace))
+    target.print_result(f"Namespace {target.namespace} has no preview now.", preview=None)
+
+
+def _preview_point(chosen: str, at: dt.datetime | None, keep: dt.timedelta, given: dict[str, Any]) -> None:
+    allow_only("with a recovery point", "chosen", "at", "keep", "repository", "cacert", "image")
+    with connecting("the preview failed", given) as target:
+        if not keep:
+            _end_preview(target)
+            return
+        point = target.run(lambda client: find_point(client, target.namespace, chosen, at))
+        _start_preview(target, point, keep, given["image"])
+
+
 def _preview(target: Target, request: RestoreRequest, keep: dt.timedelta) -> None:
     # A choice that fails must not end the previous preview.
-    found, shown = target.run(lambda client: find_workloads(client, request)), set[str]()
-    backup = found.backup
+    found = target.run(lambda client: find_workloads(client, request))
+    point, _ = target.run(lambda client: newer_point(client, request, found))
+    if point and point.claims.keys() >= set(found.backup.claims):
+        _start_preview(target, point, keep, target.image)
+        return
     if doubt := found.doubt(request.choice):
         target.report(WARNING + doubt)
-    target.report(f"Starting {_describe(backup)}, in namespace {preview_name(target.namespace)}")
+    if point:
+        target.report(f"{WARNING}a restore would take {', '.join(point.claims)} from the newer {point.name}")
+    _start_preview(target, found.backup, keep, target.image, target.repository)
+
+
+def _start_preview(
+    target: Connection, source: Backup | Point, keep: dt.timedelta, image: str, repository: Repository | None = None
+) -> None:
+    backup, point = (source, None) if isinstance(source, Backup) else (None, source)
+    described = _describe(source) if isinstance(source, Backup) else points.describe(source)
+    schedule, shown = backup.schedule if backup else "", set[str]()
+    target.report(f"Starting {described}, in namespace {preview_name(target.namespace)}")
 
     async def show(obstacle: str) -> None:
         if obstacle and obstacle not in shown:
@@ -270,23 +326,24 @@ def _preview(target: Target, request: RestoreRequest, keep: dt.timedelta) -> Non
             schedules = []
             target.report(f"{WARNING}the cluster has no backup controller, so the preview stays until you end it")
         spec = {
-            "backupSchedule": backup.schedule,
-            "repository": {"secretName": _repository_secret(schedules, backup.schedule)},
-            "image": target.image,
-            "timeoutSeconds": _PREVIEW_SECONDS + backup.bytes // _SLOWEST_BYTES_PER_SECOND,
+            "backupSchedule": schedule,
+            "repository": {"secretName": _repository_secret(schedules, schedule)},
+            "image": image,
+            "timeoutSeconds": _PREVIEW_SECONDS + (backup.bytes if backup else 0) // _SLOWEST_BYTES_PER_SECOND,
         }
-        namespace, repository = target.namespace, target.repository
+        namespace, name = target.namespace, backup.name if backup else ""
         return await start_preview(
-            client, namespace, spec, repository, keep=keep, backup=backup.name, report=target.report, show=show
+            client, namespace, spec, repository, keep=keep, backup=name, point=point, report=target.report, show=show
         )
 
     preview = target.run(start)
     target.print_result(
-        f"Namespace {preview.namespace} has backup {backup.name} until {_local(preview.until)}.",
+        f"Namespace {preview.namespace} has {'backup ' * bool(backup)}{source.name} until {local_time(preview.until)}.",
         *([f"Its claims have the files, but {preview.problem}"] if preview.problem else []),
         *(f"Unlike a restore, {limit}." for limit in preview.limits),
         f"See `kubectl get pods --namespace {preview.namespace}`. To end it earlier, use --preview 0.",
         backup=msgspec.to_builtins(backup),
+        point=points.summary(point) if point else None,
         preview={"namespace": preview.namespace, "until": format_time(preview.until), "problem": preview.problem},
     )
 

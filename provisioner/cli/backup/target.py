@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 from cluster.cli_support import options
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, load_kubeconfig
@@ -26,6 +27,7 @@ from provisioner.progress import PROMPTING, Progress
 
 T = TypeVar("T")
 _PASSWORD_FILE = f"{PASSWORD}_FILE"
+_COMMON = ("name", "namespace", "kubeconfig", "user", "as_json", "sure", "deletion")
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
@@ -104,6 +106,15 @@ class Connection:
 class Target(Connection):
     repository: Repository
     image: str
+
+
+def allow_only(subject: str, *names: str) -> None:
+    """Reject the options of the current command other than these and the common ones."""
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        is_given = context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
+        if is_given and parameter.name not in (*_COMMON, *names):
+            raise click.UsageError(f"{parameter.opts[0]} cannot be used {subject}.")
 
 
 @contextlib.contextmanager

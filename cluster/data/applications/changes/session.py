@@ -8,14 +8,21 @@ import asyncio
 import contextlib
 import logging
 import secrets
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Collection, Iterable
 
 import msgspec
 
 from cluster.api.resources import LEASES, PODS
 from cluster.client.rest import ApiClient, delete_by_uid
 from cluster.clock import monotonic, utc_now
-from cluster.data.applications.changes.stopping import resume_workloads, stop_workloads
+from cluster.data.applications.changes.stopping import (
+    pods_using,
+    require_no_dead_node,
+    resume_workloads,
+    stop_workloads,
+    wait_until_unused,
+    workloads_using,
+)
 from cluster.data.applications.dead_nodes import abandon_pods, pods_on_dead_nodes
 from cluster.data.applications.hooks import HookError, hook_of, run_hook
 from cluster.data.applications.selection import list_all
@@ -65,6 +72,14 @@ class Session:
         self._undo.workloads += [(obj["apiVersion"], obj["kind"], name_of(obj)) for obj in workloads]
         await self._record()
         await stop_workloads(self.client, workloads, hold=False)
+
+    async def stop_users(self, claims: Collection[str], *, will_set_aside: bool = False) -> None:
+        """Stop Jobs too, because what they write would be replaced, and one may be waiting for a lost claim."""
+        client, namespace = self.client, self.namespace
+        if not will_set_aside:
+            await require_no_dead_node(client, await pods_using(client, namespace, claims))
+        await self.stop(await workloads_using(client, namespace, claims, with_jobs=True))
+        await wait_until_unused(client, namespace, claims, will_set_aside=will_set_aside)
 
     async def run_pre_hook(self, pod: Object) -> None:
         """Run a Pod's pre hook. `resume` runs its post hook, even if this one fails."""

@@ -4,6 +4,7 @@ import contextlib
 import secrets
 from collections.abc import Collection, Mapping
 
+from cluster.api.storage import replicas
 from cluster.clock import monotonic
 from cluster.data.copies.copiers.copier import Copied, Copier
 from cluster.data.copies.copiers.ends import End
@@ -13,7 +14,7 @@ from cluster.data.errors import BackupError, Reason
 from cluster.data.waiting import for_each, wait_until
 from cluster.machinery.status_errors import NotFound
 
-STANDBY_PREFIX, MOVE_PREFIX = "standby-", "move-"
+STANDBY_PREFIX, MOVE_PREFIX = replicas.STANDBY_PREFIX, "move-"
 """The names of a federation's instant copies begin with one of these."""
 _UNMOUNT_SECONDS = 120
 _ATTEMPTS = 3

@@ -61,6 +61,8 @@ class Copy(msgspec.Struct, frozen=True):
     """Set if it is expendable."""
     kept_until: Time | None = None
     """Set if it is a local recovery point."""
+    current_until: Time | None = None
+    """In a node's point: the last minute at which the volume still had these files, unless it may still have them."""
 
 
 class Taken(msgspec.Struct, frozen=True):

@@ -1,13 +1,23 @@
 """The directories of replicated volumes on one node, whether that has their current files or not."""
 
 import contextlib
+from collections.abc import Iterable
+
+import msgspec
 
 from cluster.api.storage.replicas import COPY_PREFIX
 from cluster.client.rest import ApiClient
-from cluster.data.copies.instant.copies import InstantCopies, LocatedVolume, Unavailable, node_path
+from cluster.data.copies.instant.copies import Copy, InstantCopies, LocatedVolume, Unavailable, node_path
 from cluster.data.copies.instant.exchanges import Exchanges
 
 REPLICA_PREFIX = COPY_PREFIX
+_NAMES_IN_URL = 100
+
+
+class VolumePoints(msgspec.Struct, frozen=True):
+    points: tuple[Copy, ...] = ()
+    obstacle: str = ""
+    """Why the volume gets no new ones."""
 
 
 class NodeCopies(InstantCopies):
@@ -45,6 +55,15 @@ class NodeCopies(InstantCopies):
     async def promote(self, volume: str, copy: str) -> None:
         """Give a replica the files of one of its copies, and let Pods mount them."""
         await self._change("PUT", LocatedVolume(self.node, volume).path(copy, "promote"), dict)
+
+    async def points(self, volumes: Iterable[str]) -> dict[str, VolumePoints]:
+        """Return the recovery points of those volumes that the node has."""
+        found: dict[str, VolumePoints] = {}
+        names = sorted(volumes)
+        for start in range(0, len(names), _NAMES_IN_URL):
+            part = ",".join(names[start : start + _NAMES_IN_URL])
+            found |= await self._request("GET", node_path(self.node, "points"), dict[str, VolumePoints], volumes=part)
+        return found
 
     async def silences(self) -> dict[str, float]:
         """Return for how many seconds this node has not confirmed each term of which it is the witness."""

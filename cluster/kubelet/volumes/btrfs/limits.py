@@ -48,8 +48,9 @@ class Limits:
         return max(self._usage.last(volume), grown if grown > _NEARLY else 0)
 
     def held_alone(self, volume: str) -> int:
-        """Return the space that no other volume or copy shares. Without the kernel's count, that is all of it."""
-        if self._store.pool.open() and volume in self._store.volumes() and self.status().is_exact:
+        """Return the space that no other volume or copy shares. The kernel's count lacks what its own points share."""
+        is_counted = self._store.pool.open() and volume in self._store.volumes() and self.status().is_exact
+        if is_counted and not self._store.points(volume):
             return quotas.exclusive(self._store.files(volume))
         return self._usage.last(volume)
 

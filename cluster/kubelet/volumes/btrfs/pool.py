@@ -94,11 +94,12 @@ class Pool:
             if device := device_of(self._image):
                 fit(device)
 
-    def maintain(self, *, is_slow: bool = False) -> None:
+    def maintain(self, *, is_slow: bool = False, is_strained: bool = False) -> None:
         """
         Repair what other programs do to the pool, and give an image of an earlier release what a new one has.
 
-        If the kernel `is_slow` to free deleted copies, the image does without quotas for a while.
+        If the kernel `is_slow` to free deleted copies, the image does without quotas for a while. If it `is_strained`
+        by recovery points, they are not even tried.
         """
         if not self.open() or self.mover.is_active:
             return
@@ -109,7 +110,9 @@ class Pool:
         with self._locked():
             self._fill_image()
             is_paused = quota_pauses.is_paused(self.path)
-            if not status.is_enabled and not is_paused:
+            if is_strained and (status.is_enabled or not is_paused):
+                quota_pauses.pause(self.path)
+            elif not status.is_enabled and not is_paused:
                 quotas.enable(self.path)
             elif status.is_enabled and is_slow:
                 quota_pauses.pause(self.path)

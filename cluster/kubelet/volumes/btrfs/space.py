@@ -15,26 +15,34 @@ from cluster.kubelet.volumes.btrfs import checkpoints, chunks, sizing, trees
 from cluster.kubelet.volumes.btrfs.limits import Limits
 from cluster.kubelet.volumes.btrfs.mover import Move
 from cluster.kubelet.volumes.btrfs.store import Store
-from cluster.kubelet.volumes.local_usage import LocalUsage, in_units
+from cluster.kubelet.volumes.local_usage import FRESH_SECONDS, LocalUsage, in_units
 from cluster.kubelet.volumes.mounts import read_mounts
 
 log = logging.getLogger(__name__)
 
 SHRINK_AFTER_SECONDS = 300.0
 _REPORTED_SECONDS, _SHARED_SECONDS = 3600.0, 1.0
+_KNOWN_SECONDS = 600.0
+"""A frequent check first uses sizes up to this age, because measuring a directory reads all of it."""
 _MIB = 2**20
 _WORTH_DELETING, _FULL = 32 * _MIB, 16 * _MIB
 
 
 class Space:
     def __init__(
-        self, store: Store, usage: LocalUsage, is_used: Callable[[Path], bool], available: Callable[[], int]
+        self, store: Store, usage: LocalUsage, is_used: Callable[[Path], bool], available: Callable[[float], int]
     ) -> None:
-        """`available` returns the bytes of the disk that no volume has reserved and the node does not need."""
+        """
+        `available` returns the bytes of the disk that no volume has reserved and the node does not need.
+
+        It takes the age in seconds at which it measures a volume again.
+        """
         self._store, self._pool, self._usage, self._available = store, store.pool, usage, available
         self._is_used, self.limits = is_used, Limits(store, usage, is_used)
         self.streamed: dict[str, int] = {}
         """What running streams have written, by volume."""
+        self.for_rewrites = 0
+        """What the image keeps free because of recovery points."""
         self._reserved = 0
         self._unclaimed = 0.0, 0
         """Until when the last measurement for a stream counts, and what is left of it."""
@@ -79,7 +87,7 @@ class Space:
         self._reserved, size, wanted = demand.reserved, self._pool.size, self._wanted_size(demand)
         if wanted >= size:
             self._shrink_at = now + SHRINK_AFTER_SECONDS
-        if wanted > size and (room := self._room_on_disk(self._available()) // sizing.STEP * sizing.STEP):
+        if wanted > size and (room := self._room_on_disk(self._available(FRESH_SECONDS)) // sizing.STEP * sizing.STEP):
             self._pool.provide(min(wanted, size + room))
         self._share()
 
@@ -147,11 +155,30 @@ class Space:
         """Return whether all volumes could fill their claims and rewrite all files, without any copy being deleted."""
         if self._usage.disk().is_low:
             return False
-        lacking = sum(map(self.limits.used, self._store.volumes())) - self.spare()
-        if lacking <= 0 or self._pool.is_native:
-            return lacking <= 0
-        growth = sizing.largest_size(self._demand()) - self._pool.size
-        return lacking <= min(growth, self._room_on_disk(self._available()))
+        return self.can_keep_free(sum(map(self.limits.used, self._store.volumes())))
+
+    def can_keep_free(self, size: int) -> bool:
+        """Return whether this much can be spare, after the image has grown, or has given back what the disk lacks."""
+        if self._pool.is_native:
+            return size <= self.spare()
+        demand, needed = self._demand(), self._pool.size + size - self.spare()
+
+        def fits(age: float) -> bool:
+            return needed <= self._pool.size + self._left_on_disk(self._available(age)) // sizing.STEP * sizing.STEP
+
+        if needed <= sizing.least_size(demand.reserved):
+            return True
+        return needed <= max(sizing.largest_size(demand), self._pool.size) and (
+            fits(_KNOWN_SECONDS) or fits(FRESH_SECONDS)
+        )
+
+    def grown(self) -> int:
+        """Return by how much the image is larger than its volumes' files need."""
+        demand = self._demand()
+        return max(self._pool.size - sizing.least_size(demand.reserved + demand.excess), 0)
+
+    def shrink_soon(self) -> None:
+        self._deleted_at = monotonic()
 
     def is_short(self) -> bool:
         """Return whether an application would soon fail to write, or be evicted."""
@@ -216,13 +243,16 @@ class Space:
         return trees.data_bytes(copies, without=self._store.files(volume))
 
     def _room_on_disk(self, available: int) -> int:
+        return max(self._left_on_disk(available), 0)
+
+    def _left_on_disk(self, available: int) -> int:
         disk = self._usage.disk()
-        return max(min(available, disk.free - disk.threshold) - disk.margin, 0)
+        return min(available, disk.free - disk.threshold) - disk.margin
 
     def _wanted_size(self, demand: sizing.Demand) -> int:
         growing = set(self._unfitted()) - self._usage.retained()
         extra = sum(sizing.room_to_grow(self._usage.last(name)) for name in growing)
-        return sizing.wanted_size(demand, self._pool.fill(), extra)
+        return sizing.wanted_size(demand, self._pool.fill(), extra + self.for_rewrites)
 
     def _unfitted(self) -> Iterator[str]:
         """Yield the volumes that were already too large when they got a limit, and the retained ones."""

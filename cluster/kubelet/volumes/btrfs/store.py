@@ -5,6 +5,7 @@ The subvolumes of this node's volumes, and their instant copies. Blocking. Metho
     volumes/NAME/current/fitted         exists once the files have fitted the claim, whose size is then enforced
     volumes/NAME/current/role           exists while no Pod may mount the files, see roles.py
     volumes/NAME/copies/COPY/files      a read-only copy, with its record beside it
+    volumes/NAME/points/POINT/files     the same for a recovery point, see points.py
     volumes/NAME/checkpoint/files       what has arrived of a copy, see checkpoints.py
     work/RANDOM                         what is being prepared, or has been deleted
 
@@ -25,6 +26,7 @@ from typing import Annotated
 import msgspec
 
 from cluster.api.storage.local_volumes import Role
+from cluster.data.points.series import is_point
 from cluster.kubelet.volumes.btrfs import quotas, sizing, subvolumes, trees
 from cluster.kubelet.volumes.btrfs.pool import DIRECTORY, Pool
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, reserved_bytes
@@ -38,6 +40,8 @@ COPY_NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,99}")
 FILES = "files"
 MAX_COPIES = 64
 _RECORD, _FITTED, _ROLE = "record.json", "fitted", "role"
+_COPIES, _POINTS = "copies", "points"
+"""Points are apart, so that they take no place from other copies, and nothing that lists or prunes those sees them."""
 
 
 class Missing(VolumeError):
@@ -59,7 +63,9 @@ class Record(msgspec.Struct, frozen=True):
     space_percent: int = 0
     """Makes the copy expendable: it is deleted before all copies hold more than this share of the volume's size."""
     kept_until: Annotated[dt.datetime, msgspec.Meta(tz=True)] | None = None
-    """Set in an expendable copy that a standby has too. See local_points.py."""
+    """Set in an expendable copy that a standby has too, see local_points.py, and in a point that a restore needs."""
+    current_until: Annotated[dt.datetime, msgspec.Meta(tz=True)] | None = None
+    """In a point: the last minute at which the volume still had these files. Not set until it has changed."""
 
 
 def link_to(volume: str) -> Path:
@@ -80,8 +86,8 @@ class Store:
         self._volumes, self._work = pool.path / "volumes", pool.path / "work"
         self._in_progress: set[str] = set()
         self._lock = threading.RLock()
-        self._records: dict[str, tuple[tuple[int, int], list[Record]]] = {}
-        """By volume, with the version of their directory. Its time is too coarse for this process's own changes."""
+        self._records: dict[tuple[str, str], tuple[tuple[int, int], list[Record]]] = {}
+        """By volume and directory, with the version of that. Its time is too coarse for this process's own changes."""
         self.transfers = 0
         """The number of running streams."""
 
@@ -130,13 +136,13 @@ class Store:
                 self.files(volume).with_name(_FITTED).unlink()
 
     def copy_files(self, volume: str, name: str) -> Path:
-        path = self._volume(volume) / "copies" / name / FILES
+        path = self._volume(volume) / _folder(name) / name / FILES
         if not COPY_NAME.fullmatch(name) or not path.is_dir():
             raise Missing(f"volume {volume} has no copy {name}")
         return path
 
     def has_files(self, volume: str, name: str) -> bool:
-        return (self._volumes / volume / "copies" / name / FILES).is_dir()
+        return (self._volumes / volume / _folder(name) / name / FILES).is_dir()
 
     def checkpoint(self, volume: str) -> Path:
         return self._volume(volume) / "checkpoint"
@@ -152,7 +158,7 @@ class Store:
 
         def is_equal(copy: tuple[str, str]) -> bool:
             with contextlib.suppress(Missing, FileNotFoundError):
-                (volume, name), records = copy, self.copies(copy[0])
+                (volume, name), records = copy, self._listed(copy[0], _folder(copy[1]))
                 # An alias is a snapshot of a copy, so only that copy can be compared with the files.
                 own = {(each.id, each.time) for each in records if each.name == name}
                 names = (each.name for each in records if (each.id, each.time) in own)
@@ -167,15 +173,26 @@ class Store:
         return _read(self.copy_files(volume, name).parent)
 
     def find(self, volume: str, name: str) -> Record | None:
-        return next((record for record in self.copies(volume) if record.name == name), None)
+        return next((record for record in self._listed(volume, _folder(name)) if record.name == name), None)
 
     def copies(self, volume: str) -> list[Record]:
+        """Return the copies other than points, in the order in which the volume got them."""
+        return self._listed(volume, _COPIES)
+
+    def points(self, volume: str) -> list[Record]:
+        """Return them oldest first."""
+        return self._listed(volume, _POINTS)
+
+    def _listed(self, volume: str, folder: str) -> list[Record]:
         """Each measurement of the free space reads those of all volumes."""
         with self._lock:
-            status = (directory := self._volume(volume) / "copies").stat()
-            version = status.st_ino, status.st_mtime_ns
-            if (known := self._records.get(volume)) is None or known[0] != version:
-                known = self._records[volume] = version, sorted(map(_read, directory.iterdir()), key=lambda r: r.order)
+            directory = self._volume(volume) / folder
+            if folder == _POINTS and not directory.exists():
+                return []
+            version = (status := directory.stat()).st_ino, status.st_mtime_ns
+            if (known := self._records.get((volume, folder))) is None or known[0] != version:
+                records = sorted(map(_read, directory.iterdir()), key=lambda each: (each.order, each.name))
+                known = self._records[volume, folder] = version, records
             return list(known[1])
 
     def begin(self) -> Path:
@@ -232,7 +249,7 @@ class Store:
         if (self._volumes / volume).is_dir():
             return
         with self.working() as new:
-            (new / "copies").mkdir()
+            (new / _COPIES).mkdir()
             work.rename(new / "current")
             self._volumes.mkdir(exist_ok=True)
             new.rename(self._volumes / volume)
@@ -241,24 +258,25 @@ class Store:
     def delete(self, volume: str) -> None:
         if self.pool.open():
             with self._lock:
-                self._records.pop(volume, None)
+                for folder in (_COPIES, _POINTS):
+                    self._records.pop((volume, folder), None)
                 self._discard(self._volumes / volume)
             subvolumes.commit(self.pool.path)
 
-    def require_place(self, volume: str) -> None:
-        if len(self.copies(volume)) >= MAX_COPIES:
-            raise VolumeError(f"volume {volume} already has {MAX_COPIES} copies")
+    def require_place(self, volume: str, name: str) -> None:
+        if len(self._listed(volume, _folder(name))) >= MAX_COPIES:
+            raise VolumeError(f"volume {volume} already has {MAX_COPIES} {_folder(name)}")
 
     def add_copy(self, volume: str, work: Path, record: Record) -> None:
         """The subvolume in `work` must be read-only and on disk."""
         with self._lock:
             if self.has_copy(volume, record):
                 return
-            self.require_place(volume)
-            order = 1 + max((each.order for each in self.copies(volume)), default=0)
+            self.require_place(volume, record.name)
+            order = 0 if is_point(record.name) else 1 + max((each.order for each in self.copies(volume)), default=0)
             _write(work, msgspec.structs.replace(record, order=order, space_percent=0, kept_until=None))
-            copies = self._volume(volume) / "copies"
-            self._records.pop(volume, None)
+            (copies := self._volume(volume) / _folder(record.name)).mkdir(exist_ok=True)
+            self._records.pop((volume, copies.name), None)
             work.rename(copies / record.name)
         sync_path(copies)
 
@@ -272,17 +290,20 @@ class Store:
         """With 0, the copy lasts again."""
         self._change_record(volume, name, space_percent=space_percent, kept_until=until)
 
+    def end_point(self, volume: str, name: str, current_until: dt.datetime) -> None:
+        self._change_record(volume, name, current_until=current_until)
+
     def _change_record(self, volume: str, name: str, **fields: object) -> None:
         with self._lock:
             record = self.record(volume, name)
             if (changed := msgspec.structs.replace(record, **fields)) != record:
-                self._records.pop(volume, None)
+                self._records.pop((volume, _folder(name)), None)
                 write_atomically(self.copy_files(volume, name).with_name(_RECORD), msgspec.json.encode(changed))
 
     def drop(self, volume: str, name: str) -> None:
         with self._lock:
-            self._records.pop(volume, None)
-            self._discard(self._volume(volume) / "copies" / name)
+            self._records.pop((volume, _folder(name)), None)
+            self._discard(self._volume(volume) / _folder(name) / name)
 
     def share(self, source: str, name: str, target: str, new_name: str = "") -> None:
         record = msgspec.structs.replace(self.record(source, name), name=new_name or name)
@@ -340,6 +361,10 @@ class Store:
         with self._lock, contextlib.suppress(FileNotFoundError):
             self._work.mkdir(0o700, exist_ok=True)
             path.rename(self._work / secrets.token_hex(16))
+
+
+def _folder(name: str) -> str:
+    return _POINTS if is_point(name) else _COPIES
 
 
 def _names_in(directory: Path) -> list[str]:

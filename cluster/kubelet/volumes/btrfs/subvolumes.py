@@ -103,6 +103,11 @@ def created_in(path: Path) -> int:
     return _info(path)[3]
 
 
+def origin_of(path: Path) -> tuple[bytes, int]:
+    """Return the UUID of a snapshot's source, which is zero for another subvolume, and `created_in`."""
+    return _info(path)[2:]
+
+
 def _info(path: Path) -> tuple[int, bytes, bytes, int]:
     with opened_directory(path) as files:
         fcntl.ioctl(files, _INFO, result := bytearray(_INFO_FIELDS.size))

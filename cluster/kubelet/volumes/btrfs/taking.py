@@ -48,6 +48,11 @@ class Snapshots:
             taken = Taken(existing[1], 0) if existing and not records else self._take(volumes, name)
         return taken._replace(files={volume: _survey(store.copy_files(volume, name)) for volume in volumes})
 
+    def take_new(self, volumes: Sequence[str], name: str) -> Taken:
+        """Like `take`, but it replaces copies with that name, and does not look at their files."""
+        with self._lock:
+            return self._take(volumes, name)
+
     def clone(self, source: str, target: str) -> None:
         """Create a volume with the files that `source` has now."""
         with self._lock, contextlib.ExitStack() as stack:
@@ -61,7 +66,7 @@ class Snapshots:
     def _take(self, volumes: Sequence[str], name: str) -> Taken:
         for volume in volumes:
             self._store.drop(volume, name)  # left by an interrupted attempt
-            self._store.require_place(volume)
+            self._store.require_place(volume, name)
         with contextlib.ExitStack() as stack:
             taken, works = self._snapshot(volumes, stack, read_only=True)
             record = Record(name, secrets.token_hex(16), taken.time)

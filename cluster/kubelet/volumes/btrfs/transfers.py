@@ -105,7 +105,7 @@ class _Receiving:
         store = self._store
 
         def begin() -> tuple[Path | None, Path]:
-            store.require_place(self._transfer.volume)
+            store.require_place(self._transfer.volume, self._transfer.name)
             return base_files(store, self._transfer), store.begin()
 
         base, work = await asyncio.to_thread(begin)

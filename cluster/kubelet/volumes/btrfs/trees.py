@@ -1,11 +1,13 @@
 """Read the trees of a Btrfs file system. All functions block and raise OSError. Source: linux/btrfs_tree.h."""
 
+import itertools
 import struct
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.kubelet.volumes.btrfs.ioctls import ioctl
+from cluster.kubelet.volumes.btrfs.subvolumes import origin_of
 from cluster.process.file_trees import opened_directory
 
 _SEARCH, _KEY, _HEADER = 0xC0709411, struct.Struct("=7Q3I36xQ"), struct.Struct("=8xQQII")
@@ -27,10 +29,12 @@ class Item(NamedTuple):
     data: bytes
 
 
-def items(path: Path, tree: int = 0, first: Key = (0, 0, 0), last: Key = (_LAST, 255, _LAST)) -> Iterator[Item]:
-    """Yield a range of a tree. The tree 0 is the subvolume at `path`."""
+def items(
+    path: Path, tree: int = 0, first: Key = (0, 0, 0), last: Key = (_LAST, 255, _LAST), since: int = 0
+) -> Iterator[Item]:
+    """Yield a range of a tree, without its blocks from before the transaction `since`. The tree 0 is `path`."""
     with opened_directory(path) as files:
-        while first <= last and (found := _search(files, tree, first, last)):
+        while first <= last and (found := _search(files, tree, first, last, since)):
             yield from found
             number, kind, offset, _ = found[-1]
             first = (number, kind, offset + 1) if offset < _LAST else (number, kind + 1, 0)
@@ -81,19 +85,40 @@ def running_totals(subvolumes: Iterable[Path]) -> Iterator[int]:
 
 
 def data_bytes(subvolumes: Iterable[Path], without: Path) -> int:
-    """Return the data that these subvolumes hold together, and that `without` does not share."""
+    """
+    Return the data that these subvolumes hold together, and that `without` does not share.
+
+    Of a later snapshot of the same subvolume as the previous one, only the blocks that have changed are read.
+    """
     extents: dict[int, int] = {}
     _add_extents(without, extents)
-    shared = sum(extents.values())
+    shared, previous = sum(extents.values()), (b"", 0)
     for subvolume in subvolumes:
-        _add_extents(subvolume, extents)
+        source, taken = origin_of(subvolume)
+        _add_extents(subvolume, extents, previous[1] if source == previous[0] and previous[1] <= taken else 0)
+        previous = source if any(source) else b"", taken
     return sum(extents.values()) - shared
 
 
-def _add_extents(subvolume: Path, extents: dict[int, int]) -> int:
+def shared_again(earlier: Path, later: Path, limit: int) -> int:
+    """
+    Count the extents that a later snapshot has from the earlier one, but in blocks of its own. It reads `limit` items.
+
+    The first write to a block of the tree after a snapshot gives each of its extents another reference. That is the
+    main cost of a snapshot, and quotas multiply it by the number of snapshots that have the extent.
+    """
+    (source, taken), (later_source, _) = origin_of(earlier), origin_of(later)
+    changed = itertools.islice(items(later, since=taken + 1), limit) if source == later_source else ()
+    extents = (item.data for item in changed if item.kind == _FILE_EXTENT and len(item.data) >= _EXTENT.size)
+    return sum(
+        _EXTENT.unpack_from(data)[0] != _INLINE and int.from_bytes(data[:8], "little") <= taken for data in extents
+    )
+
+
+def _add_extents(subvolume: Path, extents: dict[int, int], since: int = 0) -> int:
     """Add the length of each extent by its address. Return the size of the subvolume's metadata."""
     metadata = 0
-    for item in items(subvolume):
+    for item in items(subvolume, since=since):
         metadata += _ITEM_BYTES + len(item.data)
         if item.kind == _FILE_EXTENT and len(item.data) >= _EXTENT.size:
             kind, start, length = _EXTENT.unpack_from(item.data)

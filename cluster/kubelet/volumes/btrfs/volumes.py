@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import datetime as dt
 import logging
 import platform
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
@@ -9,10 +10,12 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
-from cluster.clock import monotonic
+from cluster.clock import monotonic, unix_time, utc_now
+from cluster.data.points.series import GAP
 from cluster.kubelet.volumes.btrfs import checkpoints, expendable, local_points, sizing, subvolumes, transfers
 from cluster.kubelet.volumes.btrfs.cleaning import COMMIT_SECONDS, Cleaning, deleted_subvolumes
 from cluster.kubelet.volumes.btrfs.mover import Move, Stopped, allows_sends
+from cluster.kubelet.volumes.btrfs.points import Points
 from cluster.kubelet.volumes.btrfs.pool import Pool
 from cluster.kubelet.volumes.btrfs.quota_pauses import PauseEvents
 from cluster.kubelet.volumes.btrfs.receiver import CREDIT
@@ -50,13 +53,14 @@ class BtrfsVolumes:
         is_used: Callable[[Path], bool],
         freezers: Freezers,
         lock: asyncio.Lock,
-        available: Callable[[], int],
+        available: Callable[[float], int],
     ) -> None:
         """`lock` is held while reservations change. `available` is that of `Space`."""
         self._usage, self._is_used, self._lock = usage, is_used, lock
         self.store = Store(Pool(usage.root))
         self.space = Space(self.store, usage, is_used, available)
         self.snapshots = Snapshots(self.store, freezers)
+        self.points = Points(self.store, self.space, self.snapshots, usage)
         self.scrubbing = Scrubbing(self.store)
         self.sender = Sender(self.store)
         self.cpu_waits, self.cleaning = CpuWaits(), Cleaning()
@@ -79,6 +83,7 @@ class BtrfsVolumes:
         await asyncio.to_thread(self.snapshots.thaw_all)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._keep_space())
+            tasks.create_task(self._keep_points())
             tasks.create_task(self._repeat("commit", self._commit_while_cleaning))
             tasks.create_task(self._repeat("maintain", self._report_and_maintain))
             tasks.create_task(self._repeat("expire the points of", partial(self._locked, self._expire_points)))
@@ -137,6 +142,25 @@ class BtrfsVolumes:
                 await ended.wait()
         saved = await asyncio.to_thread(checkpoints.read, self.store, volume)
         return saved if saved is not None and saved.copy.name == name else None
+
+    async def take_points(self, due: dt.datetime) -> None:
+        """Take the recovery points of this minute, and delete old ones. Raises VolumeError or OSError."""
+        if not await asyncio.to_thread(self.points.is_wanted):
+            return
+        await self._locked(lambda: self.points.prepare() if self._is_measurable() else None)
+        await run_uninterrupted(asyncio.to_thread(self.points.take, due))
+        if await run_uninterrupted(asyncio.to_thread(self.points.thin, due)):
+            self.changed.set()
+
+    async def _keep_points(self) -> NoReturn:
+        """All nodes begin at the full minute, so an application's claims get their points together."""
+        while True:
+            await asyncio.sleep(GAP.seconds - unix_time() % GAP.seconds)
+            due = (utc_now() + dt.timedelta(seconds=1)).replace(second=0, microsecond=0)  # a sleep can end early
+            try:
+                await self.take_points(due)
+            except (VolumeError, OSError) as error:
+                log.warning("cannot take the recovery points, will retry: %s", error)
 
     async def _keep_space(self) -> None:
         while True:
@@ -199,8 +223,10 @@ class BtrfsVolumes:
     def _fit(self) -> bool:
         """Return whether space is still short."""
         self.space.fit()
-        is_short = self._is_measurable() and (self.space.is_short() or self.space.is_overdrawn())
-        return is_short and not self.make_room()
+        if not self._is_measurable():
+            return False
+        self.points.keep_room()
+        return (self.space.is_short() or self.space.is_overdrawn()) and not self.make_room()
 
     def _is_measurable(self) -> bool:
         return self.store.pool.open() and not self.store.pool.mover.is_active
@@ -229,7 +255,7 @@ class BtrfsVolumes:
     def _maintain(self) -> None:
         if self.store.pool.open() and not self.space.limits.status().is_enabled:
             self.store.unmark_fitted()  # the volumes can outgrow their claims meanwhile
-        self.store.pool.maintain(is_slow=self.cleaning.is_slow(monotonic()))
+        self.store.pool.maintain(is_slow=self.cleaning.is_slow(monotonic()), is_strained=self.points.strain_quotas())
 
     async def _rearrange(self) -> None:
         """Give the metadata room, and shrink the image."""

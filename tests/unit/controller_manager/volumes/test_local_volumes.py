@@ -309,7 +309,7 @@ def test_each_kubelet_learns_what_to_expect_and_the_controller_deletes_nothing()
             await ask(api, "data", "n1")
             await settle(api)
             name = claim(api, "data")["spec"]["volumeName"]
-            assert api.disks.expected["n1"] == {name: {"expect": "needed", "claim": "default/data"}}
+            assert api.disks.expected["n1"] == {name: {"expect": "needed", "claim": "default/data", "points": 86400}}
 
             api.disks.volumes["n2"] = swapped = {
                 name: 2**30,
