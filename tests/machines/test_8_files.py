@@ -93,7 +93,22 @@ def deletion(cluster):
     return reader
 
 
-@pytest.fixture(params=["bucket", "directory", "deletion"])
+@pytest.fixture(scope="module")
+def point(cluster):
+    database, checksum = filled(cluster, "point", "", "instant")
+    newest = Reader(database, checksum)
+
+    def has_files():
+        time.sleep(5)  # a node takes at most one point a minute
+        return newest.run("files", "--path=/pipe").code == 0
+
+    eventually(has_files, "a point has the files", timeout=300)
+    name = newest.result("files")["source"]
+    database.on_volume("rm -r uploads large")
+    return Reader(database, checksum, f"--backup={name}")
+
+
+@pytest.fixture(params=["bucket", "directory", "deletion", "point"])
 def source(request):
     return request.getfixturevalue(request.param)
 
@@ -134,9 +149,10 @@ def test_only_regular_files_of_the_claim_are_fetched(source, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_a_user_reads_only_what_the_rights_allow(bucket, deletion):
+def test_a_user_reads_only_what_the_rights_allow(bucket, deletion, point):
     assert "forbidden" in bucket.error("files", "--as=bob")
     assert "forbidden" in deletion.error("files", "--as=ada")
+    assert "forbidden" in point.error("files", "--as=ada")
 
 
 def test_a_local_file_is_replaced_only_on_request(deletion, cluster, tmp_path):

@@ -12,6 +12,7 @@ from cluster.data.copies.instant.copies import node_path
 from cluster.data.deletions.records import Deletion
 from cluster.data.errors import BackupError
 from cluster.data.files.entries import Entry, choose_claim
+from cluster.data.points.history import Point
 from cluster.machinery.status_errors import ApiError, Forbidden
 from cluster.net.connection_errors import why
 
@@ -58,6 +59,12 @@ class NodeFiles:
         if "404 page not found" in text:
             return BackupError(f"the kubelet of node {self.node} is too old to read files", "Finish the upgrade.")
         return BackupError(f"node {self.node} cannot read claim {self.claim} of {self.title}: {text.strip()}")
+
+
+def open_point(client: ApiClient, point: Point, claim: str) -> NodeFiles:
+    """Without `claim`, the point must have only one. Raises BackupError."""
+    source = point.claims[claim := choose_claim(claim, point.claims, point.name)]
+    return NodeFiles(client, point.name, claim, source.node, source.volume, source.copy)
 
 
 def open_deletion(client: ApiClient, deletion: Deletion, claim: str) -> NodeFiles:

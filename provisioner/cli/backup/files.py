@@ -1,6 +1,7 @@
-"""`provision backup files` and `fetch`: read the files of a backup or a deletion without restoring it."""
+"""`provision backup files` and `fetch`: read the files of a point, a backup or a deletion without restoring it."""
 
 import contextlib
+import datetime as dt
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path, PurePosixPath
@@ -17,15 +18,19 @@ from cluster.data.backups.history.choice import Choice
 from cluster.data.deletions.undo import find_deletion
 from cluster.data.files.entries import Entry, Kind, clean_path
 from cluster.data.files.in_backups import open_backup
-from cluster.data.files.on_nodes import open_deletion
+from cluster.data.files.on_nodes import open_deletion, open_point
 from cluster.data.files.reading import Source, fetch_file, list_files
+from cluster.data.points.finding import find_point
+from cluster.data.points.series import is_point
 from cluster.wording import format_columns
 from provisioner.cli.backup import deletions
 from provisioner.cli.backup.local_file import new_file, require_free
+from provisioner.cli.backup.points import local_time
 from provisioner.cli.backup.restore import parsed_time
 from provisioner.cli.backup.target import SOURCE, Connection, Target, allow_only, connecting, targeting
 
 T = TypeVar("T")
+_FOR_ANY_SOURCE = ("claim", "path", "recursive", "output", "overwrite")
 _LETTERS = {Kind.FILE: "-", Kind.DIRECTORY: "d", Kind.LINK: "l", Kind.OTHER: "?"}
 
 
@@ -41,13 +46,13 @@ _CHOICE = options.combined(
         SOURCE,
         deletions.DELETION,
         click.option(
-            "--backup", "chosen", default="", metavar="BACKUP", help="The backup to read, instead of the last good one."
+            "--backup", "chosen", default="", metavar="BACKUP", help="The backup or the recovery point to read."
         ),
         click.option(
             "--at",
             metavar="TIME",
             callback=parsed_time,
-            help="Read the last good backup that has nothing from after this time or age, such as 14:05 or 10m.",
+            help="Read the last point or good backup with nothing from after this time or age, such as 14:05 or 10m.",
         ),
         click.option("--schedule", default="", metavar="NAME", help="Use only the backups of this BackupSchedule."),
         click.option("--origin", default="", help="Use only the backups with this origin."),
@@ -63,7 +68,12 @@ _CHOICE = options.combined(
 )
 @click.option("--recursive", is_flag=True, help="List the subdirectories too.")
 def files(path: str, recursive: bool, **given: Any) -> None:
-    """List the files that a backup or a deletion has of a claim. Nothing is restored or started."""
+    """
+    List the files of a point, a backup or a deletion.
+
+    Nothing is restored or started. By default, this reads the newest recovery point. With --repository, it reads
+    the last good backup.
+    """
     with _connecting("cannot list the files", given) as target:
         source, entries = _read(target, given, lambda source: list_files(source, path, recursive=recursive))
         rows = [("MODE", "OWNER", "SIZE", "MODIFIED", "PATH"), *map(_row, entries)]
@@ -92,7 +102,11 @@ def _row(entry: Entry) -> tuple[str, ...]:
 )
 @click.option("--overwrite", is_flag=True, help="Replace the local file if it exists.")
 def fetch(path: str, output: Path, overwrite: bool, **given: Any) -> None:
-    """Copy one file from a backup or a deletion to this machine. Nothing is restored or started."""
+    """
+    Get one file of a point, a backup or a deletion.
+
+    It is saved on this machine. Nothing is restored or started.
+    """
     if path == "/":
         raise click.UsageError("--path must name a file.")
 
@@ -117,9 +131,16 @@ def fetch(path: str, output: Path, overwrite: bool, **given: Any) -> None:
 def _connecting(failure: str, given: dict[str, Any]) -> Iterator[Connection]:
     if given["chosen"] and given["at"]:
         raise click.UsageError("Specify either --backup or --at.")
+    opening: Callable[[str, dict[str, Any]], contextlib.AbstractContextManager[Connection]] = connecting
     if given["deletion"] is not None:
-        allow_only("with --deletion", "claim", "path", "recursive", "output", "overwrite")
-    with (targeting if given["deletion"] is None else connecting)(failure, given) as target:
+        allow_only("with --deletion", *_FOR_ANY_SOURCE)
+    elif is_point(given["chosen"]) or not (given["repository"] or given["chosen"]):
+        allow_only("with a recovery point", "chosen", "at", *_FOR_ANY_SOURCE)
+    elif given["repository"]:
+        opening = targeting
+    else:
+        raise click.UsageError("Missing option '--repository', which a backup needs.")
+    with opening(failure, given) as target:
         yield target
 
 
@@ -134,10 +155,16 @@ def _read(target: Connection, given: dict[str, Any], action: Callable[[Source], 
 @contextlib.asynccontextmanager
 async def _opened(client: ApiClient, target: Connection, given: dict[str, Any]) -> AsyncIterator[Source]:
     claim = given["claim"]
-    if not isinstance(target, Target):
+    if given["deletion"] is not None:
         kept = open_deletion(client, await find_deletion(client, target.namespace, given["deletion"]), claim)
         target.report(f"Reading claim {kept.claim} of {kept.title}")
         yield kept
+        return
+    if not isinstance(target, Target):
+        point = await find_point(client, target.namespace, given["chosen"], given["at"])
+        copy = open_point(client, point, claim)
+        _report(target, copy, point.claims[copy.claim].time)
+        yield copy
         return
     choice = Choice(
         backup=given["chosen"],
@@ -148,8 +175,9 @@ async def _opened(client: ApiClient, target: Connection, given: dict[str, Any]) 
         only_files=True,
     )
     async with open_backup(client, target.namespace, target.repository, choice, claim, target.image) as saved:
-        time = saved.backup.source_of(saved.claim).time.astimezone()
-        target.report(
-            f"Reading claim {saved.claim} of {saved.title}, which has the data of {time:%Y-%m-%d %H:%M:%S %Z}"
-        )
+        _report(target, saved, saved.backup.source_of(saved.claim).time)
         yield saved
+
+
+def _report(target: Connection, source: Source, time: dt.datetime) -> None:
+    target.report(f"Reading claim {source.claim} of {source.title}, which has the data of {local_time(time)}")
