@@ -32,7 +32,12 @@ async def main(root, port, *freezers):
 
     watch = LocalWatch(directories.usage, directories.btrfs, lambda _: [], stop)
 
+    events = []
+    directories.btrfs.record_event = lambda _kind, reason, message: events.append(f"{reason}: {message}")
+
     async def handle(request):
+        if request.path == "/events":
+            return web.Response(text="\n".join(events))
         if request.path == "/problems":
             return web.Response(body=msgspec.json.encode(watch.problems()))
         if request.path == "/minute":

@@ -194,6 +194,8 @@ async def test_a_full_disk_takes_the_points_and_then_the_oldest_replaced_or_kept
         fill("images", 8)
         await until(lambda: asyncio.to_thread(lambda: not (deleted / "file").exists()), "the kept files are gone", 280)
         assert not await node.minutes("data")
+        events = await until(lambda: site.client.request("GET", "/events"), "the node has reported that", 200)
+        assert f"ReplacedFilesDeleted: {replaced} of shop/data".encode() in events
         await node.tick()
         assert not write(files, "file", 180)
         if disk == "btrfs":  # an image has some room for points that the disk could not use

@@ -146,7 +146,7 @@ async def measure_database(figures: Figures, gigabytes: float) -> None:
         finally:
             stop.set()
             await committing
-        used = [statistics.median(seconds for seconds, _ in each[-_MINUTES:]) for each in (without, with_points)]
+        used = [statistics.mean(seconds for seconds, _ in each[-_MINUTES:]) for each in (without, with_points)]
         figures.add(f"{name}: its history", 100 * (used[1] - used[0]) / 60, "% of a core")
         for words, minutes in (("without points", without), ("with them", with_points)):
             figures.add(f"{name}: a neighbour's longest commit {words}", max(wait for _, wait in minutes), "s")

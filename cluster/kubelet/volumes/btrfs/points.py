@@ -56,6 +56,8 @@ class Points:
         self.expected: Callable[[], ExpectedVolumes] = dict
         self.obstacles: dict[str, str] = {}
         """Why each volume that has changed did not get its last point."""
+        self.lost: list[str] = []
+        """A sentence for each point with replaced files that has given way, until the caller has reported it."""
         self._has_room = False
         self._minutes: dict[str, int] = {}
         """The interval of each namespace."""
@@ -219,7 +221,9 @@ class Points:
         if not replaced or (older_than is not None and min(replaced)[0] > older_than):
             return False
         _, volume, name = min(replaced)
-        log.warning("volume %s: deleting the replaced files in %s early, to make room", volume, name)
+        claim = expected.claim if (expected := self.expected().get(volume)) else ""
+        self.lost.append(f"{name} of {claim or volume} was deleted to make room, so that restore cannot be undone.")
+        log.warning("%s", self.lost[-1])
         self._drop(volume, [name])
         self._free()
         return True

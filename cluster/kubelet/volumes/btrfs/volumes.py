@@ -250,6 +250,8 @@ class BtrfsVolumes:
         pool = self.store.pool
         if event := await self._locked(lambda: self._pause_events.due(pool.path) if pool.open() else None):
             self.record_event(*event)
+        while self.points.lost:
+            self.record_event("Warning", "ReplacedFilesDeleted", self.points.lost.pop(0))
         await self._locked(self._maintain)
 
     def _maintain(self) -> None:
