@@ -121,7 +121,8 @@ def _create(cluster: Cluster, classes: Sequence[str], gigabytes: float, aged_pag
         db.kubectl("wait", f"pvc/{CLAIM}", f"--for=jsonpath={{.status.capacity.storage}}={size}", "--timeout=2m")
         if aged_pages and storage_class != "local":  # ext4 and XFS overwrite in place
             (table,) = database.query(db.endpoint(SOURCE), "SELECT pg_relation_filepath('accounts')")
-            db.kubectl("exec", "db-0", "--", "perl", "-e", _AGEING, str(aged_pages), f"/data/pgdata/{table}")
+            ageing = "perl", "-e", _AGEING, str(aged_pages), f"/data/pgdata/{table}"
+            cluster.site.kubectl("exec", "db-0", "-n", db.namespace, "--", *ageing, timeout=1800)
         return db
 
     with _on_source(cluster), ThreadPoolExecutor() as pool:
