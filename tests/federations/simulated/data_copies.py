@@ -100,6 +100,8 @@ class Kubelets:
                 self.activate(volume, name, replace=params["replace"] == "yes")
             case "GET", ["volumes"]:
                 return {"btrfs": False}
+            case "GET", ["points"]:
+                pass  # these nodes take none by themselves; those of tests/outages do
             case unknown:
                 raise AssertionError(unknown)
         return {}
