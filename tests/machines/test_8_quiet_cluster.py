@@ -93,8 +93,10 @@ def quietly(site: Watched) -> Iterator[None]:
 
 
 def roll_out(site: Watched) -> None:
-    site.kubectl("rollout", "restart", "deployments,daemonsets", "-n", "shop")
-    site.kubectl("rollout", "restart", "statefulsets", "-n", "data")
+    """Ask one master, because twenty starting Pods can starve the host with the virtual address until that moves."""
+    server = f"--server=https://{min(site.addresses.values())}:6443"
+    site.kubectl(server, "rollout", "restart", "deployments,daemonsets", "-n", "shop")
+    site.kubectl(server, "rollout", "restart", "statefulsets", "-n", "data")
 
 
 def scale_to_zero_and_back(site: Watched) -> None:
