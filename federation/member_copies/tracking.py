@@ -91,11 +91,12 @@ def spec_digest(workload: Object) -> str:
     return hash_of({name: value for name, value in workload["spec"].items() if name not in ("replicas", POLICY_FIELD)})
 
 
-def release_patch(live: Object, *, marks_orphan: bool = False) -> Object:
+def release_patch(live: Object, *, marks_orphan: bool = False, keeps_uid: bool = False) -> Object:
     """Return a JSON merge patch that removes only the federation's label, annotations and field ownership."""
     metadata = live["metadata"]
     patch: Object = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
-    for field, own in (("labels", OWN_LABELS), ("annotations", OWN_ANNOTATIONS)):
+    annotations = [name for name in OWN_ANNOTATIONS if not (keeps_uid and name == TEMPLATE_UID)]
+    for field, own in (("labels", OWN_LABELS), ("annotations", annotations)):
         if existing := {name: None for name in own if name in (metadata.get(field) or {})}:
             patch[field] = existing
     if marks_orphan:

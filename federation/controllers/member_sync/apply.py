@@ -16,6 +16,7 @@ from federation.applications.members.restores import POLL_SECONDS
 from federation.controllers.member_sync import drift_backoff
 from federation.controllers.member_sync.context import LastSync, SyncContext
 from federation.controllers.member_sync.decide import (
+    NAMESPACE,
     Action,
     Adopt,
     Apply,
@@ -42,6 +43,7 @@ from federation.placement.assignments import CONFLICT, FAILED, PENDING, ClusterA
 from federation.placement.dependencies import dependencies_of
 from federation.placement.dropped_fields import allows_dropped_fields, describe_drop, dropped_fields
 from federation.placement.finished_jobs import shows_result
+from federation.placement.record import DELETED
 from federation.placement.secret_uses import SECRET
 from federation.placement.workloads import BACKUP_SCHEDULE, is_finished, pod_template
 
@@ -138,7 +140,9 @@ class Applier:
                 context.memory.pop(ref, None)
                 context.report(ref, part, PENDING, self._guard.hold.message)
             return
-        if isinstance(action, Create) and (needed := self._missing_dependency(ref, template)) is not None:
+        is_new = isinstance(action, Create | Apply | Adopt) and not (isinstance(known, Copy) and known.managed)
+        creates = isinstance(action, Create)
+        if is_new and (needed := self._missing_dependency(ref, template) if creates else self._unvacated(ref)):
             context.waiting.add(ref, ForObject(needed))
             context.report(ref, part, PENDING, f"waiting for {needed}")
             return
@@ -221,9 +225,17 @@ class Applier:
             return f"the cluster serves {kind} in {', '.join(others)} and not in {version}"
         return f"the cluster does not serve {kind} in {version}"
 
+    def _unvacated(self, ref: Ref) -> Ref | None:
+        """Return the object's namespace if the member may still have the claims of a deleted one with that name."""
+        context, namespace = self._context, Ref(*NAMESPACE, "", ref.namespace)
+        parts = (cluster_assignment(placement, context.name) for placement in context.sources.placements_of(namespace))
+        return namespace if any(each.why == DELETED for part in parts for each in part.tombstones) else None
+
     def _missing_dependency(self, ref: Ref, template: Object) -> Ref | None:
         """Return a dependency that must be created in the member first: the namespace, then objects that Pods use."""
         context = self._context
+        if namespace := self._unvacated(ref):
+            return namespace
         for needed in _dependencies(ref, template):
             if needed in context.tried or isinstance(context.served.copy(needed), Copy):
                 continue
@@ -316,6 +328,6 @@ class Applier:
 
 def _dependencies(ref: Ref, template: Object) -> Iterator[Ref]:
     if ref.namespace:
-        yield Ref("", "Namespace", "", ref.namespace)
+        yield Ref(*NAMESPACE, "", ref.namespace)
     for dependency in dependencies_of(template):
         yield Ref(group_of(dependency.api_version), dependency.kind, dependency.namespace, dependency.name)

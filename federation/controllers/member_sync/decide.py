@@ -14,6 +14,7 @@ from cluster.machinery.objects import Object
 from federation.member_copies.copies import Copy, first_difference
 from federation.placement.assignments import ClusterAssignment, PendingDeletion
 from federation.placement.kind_rules import Path
+from federation.placement.record import DELETED, MISSING, ORPHAN, RETAINED_DATA
 
 NAMESPACE = ("", "Namespace")
 
@@ -117,6 +118,14 @@ class Delete:
 class Release:
     """Keep the object and remove the federation's label, annotations and ownership."""
 
+    may_return: bool = False
+    """The template still exists. Its UID stays on the object, so that the template's deletion can find it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Vacate:
+    """Release a deleted Namespace that stays in the member, and first take the retained claims out of it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Terminating:
@@ -130,17 +139,23 @@ class Gone:
 
 ObservedState = Copy | Missing
 Action = Wait | Nothing | Fetch | Create | Apply | Verify | Adopt | Fail
-DeletionAction = Fetch | Delete | Release | Terminating | Gone
+DeletionAction = Fetch | Delete | Release | Vacate | Terminating | Gone
 
 
 def decide_deletion(tombstone: PendingDeletion, known: ObservedState, kind: tuple[str, str]) -> DeletionAction:
     """Decide how to process a tombstone. `kind` is (group, kind)."""
     if known is Missing.UNSEEN:
         return Fetch()  # a recent write may not be cached yet, and Gone must be certain
-    if isinstance(known, Missing) or not known.managed or known.template_uid != tombstone.uid:
+    if isinstance(known, Missing) or known.template_uid != tombstone.uid.removesuffix(RETAINED_DATA):
         return Gone()
-    if tombstone.propagation == "Orphan" or (kind == NAMESPACE and known.adopted):
+    if tombstone.uid.endswith(RETAINED_DATA):
+        return Gone() if known.deleting else Vacate()
+    if not known.managed:
+        return Gone()
+    if tombstone.propagation == ORPHAN:
         return Release()
+    if kind == NAMESPACE and known.adopted:
+        return Vacate() if tombstone.why == DELETED else Release(may_return=tombstone.why != MISSING)
     if known.deleting:
         return Terminating()
     return Delete(known.uid, tombstone.propagation)

@@ -12,6 +12,7 @@ from federation.controllers.member_sync.decide import (
     Fetch,
     Release,
     Terminating,
+    Vacate,
     decide_deletion,
 )
 from federation.controllers.member_sync.deletion_brake import DeletionGuard
@@ -117,15 +118,15 @@ class Pruner:
                 gone = await context.writer.delete(resource, ref, uid, propagation)
                 self._settle(ref, sent=True)
                 return "" if gone else "waiting for its finalizers in the cluster"
-            case Release() if tombstone.is_kept and tombstone.propagation != "Orphan":  # an adopted namespace
+            case Vacate():
                 if waits := self._blocked_reason(ref):
                     return waits
-                await context.writer.leave_namespace(resource, ref, tombstone.uid)
-            case Release():
+                await context.writer.vacate(resource, ref, tombstone.uid * tombstone.is_kept)
+            case Release(may_return):
                 if waits := self._quarantine():
                     context.waiting.add(ref, ForDeletionsAllowed())
                     return waits
-                await context.writer.release(resource, ref, is_requested=tombstone.why == DELETED)
+                await context.writer.release(resource, ref, is_requested=tombstone.why == DELETED, keeps_uid=may_return)
             case Terminating():
                 self._settle(ref, sent=True)
                 return "waiting for its finalizers in the cluster"

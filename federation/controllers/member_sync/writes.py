@@ -31,7 +31,7 @@ from federation.member_copies.member_fields import owned_records, without_progra
 from federation.member_copies.tracking import ORPHANED, change_between, release_patch, with_tracking_annotations
 from federation.membership.retention.claims import MemberClaims
 from federation.membership.retention.marks import DATA_KINDS, is_retained, reuse_patch
-from federation.membership.retention.protect import protect_data, take_data_out
+from federation.membership.retention.protect import protect_data, vacate
 from federation.membership.retention.stateful_sets import has_claims, ordinals_of, scaled_away
 from federation.membership.retention.unmerged import mark_claims_of
 from federation.placement.kind_rules import value_at, with_value
@@ -198,16 +198,19 @@ class Writer:
         metadata = {"namespace": ref.namespace, "name": ref.name, "uid": uid}
         return await self._api.patch_status(resource, {**patch, "metadata": metadata})
 
-    async def release(self, resource: Resource, ref: Ref, *, is_requested: bool = False) -> None:
+    async def release(
+        self, resource: Resource, ref: Ref, *, is_requested: bool = False, keeps_uid: bool = False
+    ) -> None:
         """Remove the federation's label, annotations and field ownership, and keep the object."""
         live = await self._api.get(resource, ref.namespace, ref.name)
         if live is not None:
-            patch = release_patch(live, marks_orphan=is_requested and resource.qualified in _WORKLOADS)
+            marks_orphan = is_requested and resource.qualified in _WORKLOADS
+            patch = release_patch(live, marks_orphan=marks_orphan, keeps_uid=keeps_uid)
             await self._api.patch(resource, live["metadata"], patch, "merge")
 
-    async def leave_namespace(self, resource: Resource, ref: Ref, kept_for: str) -> None:
-        """Release a namespace that the member had before the federation, and keep its data for an undo."""
-        await take_data_out(self._api.client, ref.name, kept_for)
+    async def vacate(self, resource: Resource, ref: Ref, kept_for: str) -> None:
+        """Release a deleted namespace that stays in the member, without the claims that were retained in it."""
+        await vacate(self._api.client, ref.name, kept_for)
         await self.release(resource, ref)
 
     async def protect(

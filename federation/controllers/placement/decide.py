@@ -38,6 +38,7 @@ from federation.placement.record import (
     MAX_REASON,
     NOT_SELECTED,
     ORPHAN,
+    RETAINED_DATA,
     OVERWRITE,
     Evicting,
     Move,
@@ -102,7 +103,7 @@ def decide(
     uid = metadata.get("uid") or ""
     old = before or Record(PlacedTemplate.of(ref, template["apiVersion"], uid))
     if old.uid != uid:
-        old = tombstone_all(old, DELETED, inputs.now)
+        old = tombstone_all(old, DELETED, inputs.now, members=inputs.members)
     assigned = _compute_assignments(plan, inputs)
     if old.uid == uid:
         assigned = with_surge(
@@ -246,13 +247,26 @@ def _is_kept(old: Record, template: Object) -> bool:
 
 
 def tombstone_all(
-    record: Record, why: str, now: dt.datetime, propagation: str = BACKGROUND, *, is_kept: bool = False
+    record: Record,
+    why: str,
+    now: dt.datetime,
+    propagation: str = BACKGROUND,
+    *,
+    is_kept: bool = False,
+    members: Collection[str] = (),
 ) -> Record:
-    """Turn every copy into a tombstone. Existing tombstones are kept."""
+    """
+    Turn every copy into a tombstone. Existing tombstones are kept.
+
+    A deleted Namespace also gets one for the other `members`, because only they know which claims they have retained.
+    """
     names = {assignment.cluster: None for assignment in record.clusters} | {
         eviction.cluster: None for eviction in record.evicting
     }
     new = [Tombstone(name, record.uid, why, format_time(now), propagation, is_kept) for name in names]
+    if why == DELETED and propagation != ORPHAN and is_live_namespace(record):
+        others = sorted(set(members).difference(names))
+        new += [Tombstone(name, record.uid + RETAINED_DATA, why, format_time(now)) for name in others]
     return replace(
         record,
         clusters=(),
@@ -269,6 +283,12 @@ def tombstone_all(
         follows=None,
         volumes=record.volumes and replace(record.volumes, wait=None),
     )
+
+
+def is_live_namespace(record: Record) -> bool:
+    """Return whether the Placement is that of a Namespace, and does not record its deletion yet."""
+    is_recorded = any(each.why == DELETED and each.uid.startswith(record.uid) for each in record.tombstones)
+    return (record.template.api_version, record.template.kind) == ("v1", "Namespace") and not is_recorded
 
 
 def pending_tombstones(record: Record, inputs: TransitionInput) -> tuple[Tombstone, ...]:
@@ -308,7 +328,7 @@ def _is_deleted(tombstone: Tombstone, record: Record, report: Report) -> bool:
     """
     if report.uid == tombstone.uid:
         return report.state == GONE
-    return report.state == APPLIED and report.uid == record.uid
+    return report.state == APPLIED and report.uid == record.uid and not tombstone.uid.startswith(record.uid)
 
 
 def merge_tombstones(old: Collection[Tombstone], new: Collection[Tombstone]) -> tuple[Tombstone, ...]:

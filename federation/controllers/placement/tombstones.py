@@ -29,7 +29,13 @@ from federation.api.refs import Ref, outliving_key, placement_key, ref_of
 from federation.caches.fleet import Fleet
 from federation.caches.placement_store import PlacementStore
 from federation.caches.templates import Templates
-from federation.controllers.placement.decide import TransitionInput, merge_tombstones, pending_tombstones, tombstone_all
+from federation.controllers.placement.decide import (
+    TransitionInput,
+    is_live_namespace,
+    merge_tombstones,
+    pending_tombstones,
+    tombstone_all,
+)
 from federation.controllers.placement.rollouts.held_dependencies import HeldDependencies
 from federation.membership.retention.kept_objects import KEEPS_VOLUMES
 from federation.placement.not_propagated import is_propagated
@@ -106,7 +112,7 @@ class Tombstones:
             return (await self._prune(moved), None) if moved is not None else (None, None)
         before = record_of(stored)
         after = before
-        if before.clusters or before.evicting:
+        if before.clusters or before.evicting or is_live_namespace(before):
             live = await self._read_live(ref, before)
             if live is TemplateState.EXISTS:
                 return before, RECHECK_SECONDS
@@ -130,7 +136,7 @@ class Tombstones:
         if why == DELETED and (before.clusters or before.evicting) and _may_have_data(ref):
             entry = await get_or_none(self._client, SECRETS, secret_name(before.uid), SYSTEM_NAMESPACE)
             is_kept = entry is not None and KEEPS_VOLUMES in labels_of(entry)
-        return tombstone_all(before, why, self._clock(), propagation, is_kept=is_kept)
+        return tombstone_all(before, why, self._clock(), propagation, is_kept=is_kept, members=self._fleet.members)
 
     async def _while_in_use(self, ref: Ref, before: Record) -> Record | None:
         """Return the Placement with all copies left as they are, if an earlier revision of a workload needs them."""

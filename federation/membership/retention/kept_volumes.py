@@ -6,14 +6,15 @@ it. Its own policy is in an annotation. Applying that policy again does exactly 
 """
 
 import contextlib
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
-from cluster.api.resources import SECRETS, SERVICE_ACCOUNTS
+from cluster.api.resources import PODS, SECRETS, SERVICE_ACCOUNTS
 from cluster.api.storage.claims import is_bound_to
 from cluster.client.rest import ApiClient
 from cluster.data.applications.carrying.rules import is_changed_account
 from cluster.data.applications.changes.claims import VOLUMES, volume_of
 from cluster.data.applications.selection import list_all
+from cluster.data.applications.workloads import mounted_claims
 from cluster.data.deletions.entries import unpacked
 from cluster.data.deletions.volumes import KEPT_FOR, STAYS, holding_patch, release_patch
 from cluster.data.kinds import CLAIMS, SESSION, STANDBY
@@ -21,14 +22,18 @@ from cluster.machinery.objects import Object, annotations_of, key_of, labels_of,
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.retention.kept_objects import packed
-from federation.membership.retention.marks import is_managed, is_retained, retain_patch
+from federation.membership.retention.marks import SINCE, is_managed, is_retained, retain_patch
 from federation.membership.retention.unmerged import is_unmerged
 
 
 class Keeper:
-    """Call it before the deletion of the copy of the template with this UID. Every method can be repeated."""
+    """
+    Call it before the deletion of the copy of the template with this UID. Every method can be repeated.
 
-    def __init__(self, member: ApiClient, uid: str) -> None:
+    Without a UID, nothing is recorded for an undo, and the volumes stay until a person deletes them.
+    """
+
+    def __init__(self, member: ApiClient, uid: str = "") -> None:
         self._member, self._uid = member, uid
 
     async def keep_claim(self, claim: Object, *, stays: bool = False) -> None:
@@ -38,32 +43,43 @@ class Keeper:
             return
         await self.keep_object({**claim, "apiVersion": CLAIMS.api_version, "kind": CLAIMS.kind})
         patch, metadata = holding_patch(volume), retain_patch(volume, f"claim {key_of(claim)} was deleted")["metadata"]
-        metadata["labels"] = {KEPT_FOR: self._uid, **({} if is_managed(volume) else metadata["labels"])}
+        metadata["labels"] = {KEPT_FOR: self._uid or None, **({} if is_managed(volume) else metadata["labels"])}
         metadata["annotations"] |= patch["metadata"]["annotations"]
         metadata["annotations"] |= {STAYS: "true"} if stays or is_unmerged(claim) else {}
         await self._member.patch(VOLUMES, name_of(volume), {**patch, "metadata": metadata})
 
     async def keep_object(self, obj: Object) -> None:
+        if not self._uid:
+            return
         secret = packed(obj["metadata"]["uid"], obj, {KEPT_FOR: self._uid})
         try:
             await self._member.create(SECRETS, secret)
         except AlreadyExists:
             await self._member.patch(SECRETS, name_of(secret), secret, namespace=SYSTEM_NAMESPACE)
 
-    async def keep_namespace(self, namespace: str, *, is_left: bool) -> None:
-        """If the namespace `is_left` in the member, the federation's data is taken out, away from its next tenant."""
+    async def keep_namespace(self, namespace: str) -> None:
+        """Keep what the deletion of the namespace would destroy."""
+        await self._take_standby_records(namespace)
+        for account in filter(is_changed_account, await list_all(self._member, SERVICE_ACCOUNTS, namespace)):
+            await self.keep_object(account)
+        for claim in await list_all(self._member, CLAIMS, namespace):
+            await self.keep_claim(claim)
+
+    async def vacate(self, namespace: str) -> None:
+        """Keep the volumes of the federation's claims in a namespace that stays, and delete the claims."""
+        await self._take_standby_records(namespace)
+        pods = await list_all(self._member, PODS, namespace, f"!{SESSION}")
+        for claim in await list_all(self._member, CLAIMS, namespace):
+            if _is_deleted(claim) and not self._uid:
+                continue
+            if STANDBY in labels_of(claim) or (is_retained(claim) and not _is_used_again(claim, pods)):
+                await self.keep_claim(claim, stays=is_retained(claim) and not _is_deleted(claim))
+                await self._delete(claim)
+
+    async def _take_standby_records(self, namespace: str) -> None:
         for record in await list_all(self._member, SECRETS, namespace, STANDBY):
             await self.keep_object(record)
             await self._delete(record)
-        for account in () if is_left else await list_all(self._member, SERVICE_ACCOUNTS, namespace):
-            if is_changed_account(account):
-                await self.keep_object(account)
-        for claim in await list_all(self._member, CLAIMS, namespace):
-            if not is_left:
-                await self.keep_claim(claim)
-            elif is_retained(claim) or STANDBY in labels_of(claim):
-                await self.keep_claim(claim, stays=is_retained(claim) and not _is_deleted(claim))
-                await self._delete(claim)
 
     async def _delete(self, obj: Object) -> None:
         (namespace, name), options = key_of(obj), {"preconditions": {"uid": obj["metadata"]["uid"]}}
@@ -74,6 +90,13 @@ class Keeper:
 
 def _is_deleted(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
+
+
+def _is_used_again(claim: Object, pods: Iterable[Object]) -> bool:
+    """Return whether a Pod has started with a claim after it was retained, as after an installation in the member."""
+    since = annotations_of(claim).get(SINCE, "")
+    later = (pod for pod in pods if pod["metadata"]["creationTimestamp"] > since and not _is_deleted(pod))
+    return any(name_of(claim) in mounted_claims(pod).values() for pod in later)
 
 
 def _selector(uids: Collection[str]) -> str:

@@ -69,9 +69,9 @@ async def protect_data(
         return False  # the precondition of the deletion fails too
     if is_retained(live) and not is_managed(live):
         return True
-    keeper = Keeper(member, kept_for) if kept_for else None
-    if keeper is not None and not await get_or_none(member, NAMESPACES, SYSTEM_NAMESPACE):
-        keeper, cause = None, f"was deleted, and the cluster has no namespace {SYSTEM_NAMESPACE} for its record"
+    is_deleted, keeper = cause == REQUESTED, await _keeper(member, kept_for)
+    if kept_for and keeper is None:
+        cause = f"was deleted, and the cluster has no namespace {SYSTEM_NAMESPACE} for its record"
     if has_keys:
         live = {**live, "apiVersion": resource.api_version, "kind": resource.kind}
         if keeper is not None and unmanaged_keys(live):
@@ -83,17 +83,23 @@ async def protect_data(
     reason = await _reason_to_retain(member, kind, live, cause, is_kept=keeper is not None)
     if keeper is not None and kind == CLAIM:
         await keeper.keep_claim(live)
+    elif kind == NAMESPACE and is_deleted and reason:
+        await vacate(member, name, kept_for)
     elif keeper is not None and kind == NAMESPACE:
-        await keeper.keep_namespace(name, is_left=bool(reason))
+        await keeper.keep_namespace(name)
     if reason:
         await member.patch(resource, name, retain_patch(live, reason), namespace=namespace)
     return bool(reason)
 
 
-async def take_data_out(member: ApiClient, namespace: str, kept_for: str) -> None:
-    """Keep the claims of a deleted namespace that stays in the member, away from its next tenant. Raises ApiError."""
-    if await get_or_none(member, NAMESPACES, SYSTEM_NAMESPACE):
-        await Keeper(member, kept_for).keep_namespace(namespace, is_left=True)
+async def vacate(member: ApiClient, namespace: str, kept_for: str) -> None:
+    """Take the claims out of a deleted namespace that stays, so that its next tenant gets none. Raises ApiError."""
+    await (await _keeper(member, kept_for) or Keeper(member)).vacate(namespace)
+
+
+async def _keeper(member: ApiClient, kept_for: str) -> Keeper | None:
+    """Return the Keeper of a deletion that can be undone, if the member has a place for its records."""
+    return Keeper(member, kept_for) if kept_for and await get_or_none(member, NAMESPACES, SYSTEM_NAMESPACE) else None
 
 
 async def remove_copy(member: ApiClient, resource: Resource, metadata: Object, cause: str) -> None:

@@ -23,7 +23,8 @@ from federation.applications.operations.deletions.restoring import Restoring
 from federation.errors import FederateError
 from federation.host.deletions import discard, find_deletion, list_deletions, restore, summary_of
 from federation.host.retained import choose_all, delete_retained
-from federation.membership.retention.marks import is_retained
+from federation.member_copies.copies import ADOPTED
+from federation.membership.retention.marks import is_managed, is_retained
 from federation.placement.tenancy.author_rights import AUTHORIZED
 from federation.problems.find import Observed, find_problems
 from tests.fakes.member.controllers import JOBS, STATEFUL_SETS
@@ -425,3 +426,46 @@ async def test_a_namespace_that_was_taken_over_stays_in_its_member_without_the_c
     await put(app.api, STATEFUL_SETS, NAMESPACE, NAME, spec=manifests.stateful_set(NAME)[1]["spec"])
     await until(lambda: len(app.history.writes) > first, "the new tenant writes")
     assert all(number >= first for site in (app.east, app.west) for each in site.claims().values() for number in each)
+
+
+def unprotected_tenant(*, is_adopted, has_left, is_away):
+    @protected(manifests.stateful_set(NAME), keepDeletedSeconds=0)
+    async def run(app, before):
+        member, volume = app.history.commands.members["east"], app.east.claim()["spec"]["volumeName"]
+        if is_adopted:
+            await member.patch(NAMESPACES, NAMESPACE, {"metadata": {"annotations": {ADOPTED: "true"}}})
+        else:
+            app.east.member.put(CONFIG_MAPS, {"metadata": {"name": "own", "namespace": NAMESPACE}})
+        await asyncio.sleep(2)
+        if has_left:
+            await app.api.delete(STATEFUL_SETS, NAME, namespace=NAMESPACE)
+            await app.api.delete(SCHEDULES, NAME, namespace=NAMESPACE)
+            allowed = {"federation.hanse.io/allowed-clusters": "west"}
+            await app.api.patch(NAMESPACES, NAMESPACE, {"metadata": {"annotations": allowed}})
+        await asyncio.sleep(30)
+        assert is_managed(app.east.member.get(NAMESPACES, NAMESPACE)) != has_left
+
+        await app.east.change(link=not is_away)
+        await delete_namespace(app)
+        await put(app.api, NAMESPACES, "", NAMESPACE)
+        policy = {"resourceSelectors": [{"apiVersion": "*", "kind": "*"}]}
+        policy["placement"] = {"clusterAffinity": {"clusterNames": ["east"]}}
+        await put(app.api, PROPAGATION_POLICIES, NAMESPACE, "next", spec=policy)
+        await put(app.api, STATEFUL_SETS, NAMESPACE, NAME, spec=manifests.stateful_set(NAME)[1]["spec"])
+        await app.east.change(link=True)
+        await asyncio.sleep(120)
+
+        assert app.east.has_database
+        assert app.east.claim()["spec"]["volumeName"] != volume
+        assert [each.title for each in await app.retained(app.east)] == [f"persistentvolume/{volume}"]
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("is_adopted", "has_left", "is_away"),
+    [(False, False, False), (True, False, True), (False, True, True), (True, True, False)],
+)
+def test_the_next_tenant_gets_no_claim_although_the_deletion_was_not_kept(tmp_path, is_adopted, has_left, is_away):
+    """If the namespace has left a cluster, only that cluster knows of the claim."""
+    unprotected_tenant(is_adopted=is_adopted, has_left=has_left, is_away=is_away)(tmp_path)
