@@ -260,5 +260,5 @@ def test_a_site_that_is_lost_just_after_a_canceled_failover_fails_over(disaster,
 
 def test_a_deletion_is_undone_once_a_turn_has_moved_the_rest_of_the_application_back():
     shape = replace(SMALL, copy_seconds=10, fencing=True, is_quick=True)
-    lines = ["windows", "add_workload", "wait 6", "undo_deletion claim 70", "repair"]
+    lines = ["windows east", "add_workload", "wait 6", "undo_deletion claim 70", "repair"]
     assert "move it back first" in "\n".join(run_history(History(lines, shape, seed=6661195)))

@@ -47,8 +47,8 @@ async def announced_reboot(world: World, seconds: str) -> None:
                 await power_loss(world, name, seconds)
 
 
-async def windows(world: World) -> None:
-    """Open the windows of two sites together. Each reboots when it may, and closes at the repair."""
+async def windows(world: World, *names: str) -> None:
+    """Open the windows of these sites, or of two, together. Each reboots when it may, and closes at the repair."""
 
     async def maintain(window: Window) -> None:
         while window.refusal and not world.is_repaired.is_set():  # noqa: ASYNC110
@@ -62,7 +62,7 @@ async def windows(world: World) -> None:
             await asyncio.sleep(40)
         window.close()
 
-    for window in (both := [Window(world.sites[name]) for name in ("east", "west")]):
+    for window in (both := [Window(world.sites[name]) for name in names or ("east", "west")]):
         window.open()
         world.tell(f"* the window of {window.site.name} opens")
         world.lasting.append(asyncio.create_task(maintain(window)))
