@@ -19,7 +19,7 @@ class Result:
     source: str
     """The digest of the code and of `pages`. It is empty if they are unknown, or changed during the run."""
     pages: Sequence[str] = ()
-    """The pages that the tests opened."""
+    """The pages and the test modules that the tests used."""
 
     def is_pass_of(self, source: Source) -> bool:
         return self.passed and bool(self.source) and self.source == source.digest(self.pages)

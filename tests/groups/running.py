@@ -41,7 +41,7 @@ def collected_output(name: str) -> Iterator[IO[str]]:
 def run_recording_pages(
     group: Group, environment: Mapping[str, str], output: IO[str] | None, rounds: int
 ) -> tuple[bool, list[str]]:
-    """Return whether every round passed, and the pages that the tests opened."""
+    """Return whether every round passed, and the pages and test modules that the tests used."""
     with tempfile.NamedTemporaryFile("r", prefix="hanse-pages-") as pages:
         options = (*group.options, "-p", "tests.groups.opened_pages", f"--opened-pages={pages.name}")
         passed = all(run_group(replace(group, options=options), environment, output) for _ in range(rounds))

@@ -5,6 +5,7 @@ import os
 import subprocess
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatch
 from pathlib import Path
 
 from tests.groups.group import ROOT
@@ -23,15 +24,25 @@ def is_page(name: str) -> bool:
     )
 
 
+def is_test_module(name: str) -> bool:
+    """Return whether the file has tests. No file imports it, so it matters only to the groups that run or read it."""
+    return name.startswith("tests/") and fnmatch(Path(name).name, "test_*.py")
+
+
 @dataclass(frozen=True)
 class Source:
     checksums: Mapping[str, bytes]
     """By the name of each file that Git does not ignore. It is empty outside a clone."""
 
-    def digest(self, pages: Collection[str]) -> str:
-        """Return a digest of the code and these pages, or an empty string outside a clone."""
-        names = sorted(name for name in self.checksums if name in pages or not is_page(name))
-        content = b"".join(os.fsencode(name) + b"\0" + self.checksums[name] for name in names)
+    def digest(self, opened: Collection[str]) -> str:
+        """
+        Return a digest of the code and of the `opened` pages and test modules, or an empty string outside a clone.
+
+        The names of the other test modules count too, because a new one may belong to any group.
+        """
+        names = sorted(name for name in self.checksums if name in opened or not is_page(name))
+        unused = {name for name in names if is_test_module(name)}.difference(opened)
+        content = b"".join(os.fsencode(name) + b"\0" + self.checksums[name] * (name not in unused) for name in names)
         return hashlib.sha256(content).hexdigest()[:16] if names else ""
 
 

@@ -340,7 +340,7 @@ POOL = {
     "load": _soak(10, "ingress_under_load", "log_shipper"),
     "scale": _soak(3, "scale"),
     "memory": _soak(20, "memory_under_churn"),
-    "operator-histories": Group(1, (*_SLOW_UNIT, "soak/test_operator_histories.py"), ("-n2",), LONG),
+    "operator-histories": Group(7, (*_SLOW_UNIT, "soak/test_operator_histories.py"), ("-n2",), LONG),
     "kill-points": _soak(20, "kill_points"),
     "software": Group(20, ("soak/software",)),
     "instant-copies": _soak(5, "instant_copies", "instant_databases", "copy_passes", "replica_roles"),

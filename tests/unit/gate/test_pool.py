@@ -85,7 +85,7 @@ def test_a_pass_does_not_count_if_files_changed_during_the_run(pool, clone):
     assert "first has not passed" in pool("--check-release").stderr
 
 
-def test_a_changed_page_voids_only_the_passes_of_groups_that_opened_it(pool, clone):
+def test_a_changed_page_or_test_voids_only_the_passes_of_groups_that_opened_it(pool, clone):
     shutil.copy(ROOT / "tests/run.py", clone / "tests")
     with (clone / "tests/groups/table.py").open("a") as table:
         table.write('POOL["second"] = Group(1, ("test_second.py",), ("-n1",))')
@@ -97,17 +97,20 @@ def test_a_changed_page_voids_only_the_passes_of_groups_that_opened_it(pool, clo
     (clone / "docs").mkdir()
     for name in ("README.md", "docs/a.md", "docs/b.md"):
         (clone / name).write_text("before")
-    done = pool()
-    assert done.returncode == 0, done.stdout + done.stderr
+    for _ in ("from source", "from bytecode"):
+        done = pool(PYTHONDONTWRITEBYTECODE="")
+        assert done.returncode == 0, done.stdout + done.stderr
 
     def voided_by(name):
+        before = (clone / name).read_text() if (clone / name).exists() else None
         (clone / name).write_text("after")
         refusals = pool("--check-release").stderr.splitlines()[:-1]
-        (clone / name).write_text("before")
+        (clone / name).unlink() if before is None else (clone / name).write_text(before)
         return [line.split()[4] for line in refusals]
 
-    assert voided_by("docs/b.md") == voided_by("docs/new.md") == []
-    assert voided_by("docs/a.md") == ["quick-second"]
+    assert voided_by("docs/b.md") == voided_by("docs/new.md") == voided_by("tests/test_other.py") == []
+    assert voided_by("docs/a.md") == voided_by("tests/test_second.py") == ["quick-second"]
+    assert voided_by("tests/test_new.py") == voided_by("tests/conftest.py") == ["first", "quick-second"]
     assert voided_by("README.md") == voided_by("docs/example.yaml") == ["first", "quick-second"]
 
 
