@@ -7,6 +7,7 @@ For code whose only I/O is on loopback sockets within the process, and that read
 import asyncio
 import concurrent.futures
 import datetime
+import inspect
 import selectors
 import threading
 import time
@@ -14,6 +15,7 @@ from collections.abc import Coroutine
 from typing import Any
 from unittest import mock
 
+import msgspec
 from cryptography import x509
 
 from cluster.clock import utc_now
@@ -147,11 +149,19 @@ def _bind_cryptography_to_real_datetime() -> None:
     assert builder.build().revocation_date_utc.year == 2000
 
 
+def _bind_structs_to_real_datetime(base: type = msgspec.Struct) -> None:
+    """Python evaluates annotations at their first use, and msgspec decodes a time only into the real class."""
+    for struct in type.__subclasses__(base):
+        inspect.get_annotations(struct)
+        _bind_structs_to_real_datetime(struct)
+
+
 def run[T](
     main: Coroutine[Any, Any, T], start: float | None = None, loop: type[VirtualTimeLoop] = VirtualTimeLoop
 ) -> T:
     """`start` is the Unix time at which the wall clock starts. The default is the current time."""
     _bind_cryptography_to_real_datetime()
+    _bind_structs_to_real_datetime()
     with (
         asyncio.Runner(loop_factory=lambda: loop(start)) as runner,
         mock.patch.object(datetime, "datetime", _VirtualDatetime),
