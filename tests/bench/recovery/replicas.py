@@ -61,7 +61,7 @@ def _scale_writers(db: Database, storage_class: str, count: int) -> None:
 
     def are_replicated() -> bool:
         conditions = map(survival_of, db.cluster.get("pvc", "-n", db.namespace)["items"])
-        return all(each and each.reason == Reason.REPLICATED for each in conditions)
+        return all(each and each.reason in (Reason.REPLICATED, Reason.WAITS_FOR_PEERS) for each in conditions)
 
     if storage_class == "replicated":
         wait_for(are_replicated, "all claims have a replica")
