@@ -65,7 +65,7 @@ async def test_pods_without_labels_and_claims_stop_with_the_lease_and_local_ones
     lookalike[1]["metadata"]["labels"] = {"app": "mail"}
     await create(member, lookalike, manifests.deployment("local"))
     assert await seen_running(east, 70) == {NAME, "report", "mail", "done", "debug", "local"}
-    await app.protected()
+    await app.held_by("NotFederated")
 
     await app.uplink(east, up=False)
     await app.until(lambda status: status["cluster"] == "west")
