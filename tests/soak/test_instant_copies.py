@@ -329,7 +329,8 @@ async def test_full_disk_leaves_the_last_complete_copy(east, west):
     assert described(west) == before
 
     # Something else fills the disk completely.
-    sh("btrfs subvolume sync .; cat /dev/zero > filler || sync -f .", west.root)
+    await until(lambda: ".btrfs/work/" not in sh("btrfs subvolume list .", west.root), "the replaced files are deleted")
+    sh("btrfs subvolume sync .; sync -f .; cat /dev/zero > filler || sync -f .", west.root)
     sh("rm large; head -c 5M /dev/urandom > small", east.files("data"))
     await east.take(claims, "c")
     with pytest.raises(BackupError, match=r"not enough free storage|No space left"):
