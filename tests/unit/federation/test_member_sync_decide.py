@@ -19,6 +19,7 @@ from federation.controllers.member_sync.decide import (
     Rendered,
     SyncedState,
     Terminating,
+    Vacate,
     Verify,
     Wait,
     decide,
@@ -29,7 +30,8 @@ from federation.placement.assignments import ClusterAssignment, PendingDeletion,
 from federation.placement.plans import Assignment
 from federation.placement.rendering.render import with_hash
 
-DEPLOYMENT = ("apps", "Deployment")
+DEPLOYMENT, NAMESPACE = ("apps", "Deployment"), ("", "Namespace")
+TAKEN_OVER = {ADOPTED: "true", "federation.hanse.io/template-uid": "u1"}
 BEING_DELETED = "an object of this name is being deleted in the cluster"
 PART = ClusterAssignment(Key("default", "deployment.apps-web"), "u1", 3, Assignment("east", 2))
 
@@ -141,12 +143,11 @@ def test_nothing_is_applied_until_the_templates_tombstone_is_removed() -> None:
         (PendingDeletion("u1"), known(labels={}), DEPLOYMENT, Gone()),
         (PendingDeletion("u1", "Orphan"), known(), DEPLOYMENT, Release()),
         (PendingDeletion("u1"), known(deletionTimestamp="2026-01-01T00:00:00Z"), DEPLOYMENT, Terminating()),
-        (
-            PendingDeletion("u1"),
-            known(annotations={ADOPTED: "true", "federation.hanse.io/template-uid": "u1"}),
-            ("", "Namespace"),
-            Release(),
-        ),
+        (PendingDeletion("u1", why="Missing"), known(annotations=TAKEN_OVER), NAMESPACE, Release()),
+        (PendingDeletion("u1", why="Evicted"), known(annotations=TAKEN_OVER), NAMESPACE, Release(may_return=True)),
+        (PendingDeletion("u1", why="Deleted"), known(annotations=TAKEN_OVER), NAMESPACE, Vacate()),
+        (PendingDeletion("u1/retained", why="Deleted"), known(labels={}), NAMESPACE, Vacate()),
+        (PendingDeletion("u0/retained", why="Deleted"), known(labels={}), NAMESPACE, Gone()),
     ],
 )
 def test_deletion_decision(

@@ -11,8 +11,8 @@ from federation.api.resources import DATA_OPERATIONS
 from federation.applications.members.restores import FAILOVER
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.fleet import Fleet
-from federation.membership.retention.marks import REASON, RETAINED, is_managed, is_retained
-from federation.membership.retention.protect import remove_copy
+from federation.membership.retention.marks import REASON, RETAINED, SINCE, is_managed, is_retained
+from federation.membership.retention.protect import remove_copy, vacate
 from federation.membership.retention.unmerged import UNMERGED
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.member_syncs import fresh_name, linked
@@ -122,6 +122,26 @@ async def test_namespace_stays_for_what_is_in_it(stack, east, content, why, stay
             assert found["metadata"]["annotations"][REASON].startswith("it contains ")
             await placed(links, east, template)
             assert not is_retained(east.get(resources.NAMESPACES, name))
+
+
+async def test_a_deleted_namespace_keeps_the_claims_that_the_member_owns_or_uses_again(east):
+    def pod(name):
+        volume = {"name": "data", "persistentVolumeClaim": {"claimName": name}}
+        spec = {"containers": [{"name": "app", "image": "app"}], "volumes": [volume]}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"}, "spec": spec}
+
+    async with east, ApiClient(east.config) as member:
+        await member.create(CLAIMS, claim("own"))
+        for name, year in (("unused", 2000), ("used-again", 2000), ("still-used", 2999)):
+            marks = {"labels": {RETAINED: "true"}, "annotations": {SINCE: f"{year}-01-01T00:00:00Z"}}
+            await member.create(CLAIMS, claim(name, **marks))
+        for name in ("used-again", "still-used"):
+            await member.create(resources.PODS, pod(name))
+
+        await vacate(member, "default", "")
+
+        left = [each["metadata"] for each in east.objects(CLAIMS)]
+        assert {each["name"] for each in left if not each.get("deletionTimestamp")} == {"own", "used-again"}
 
 
 async def test_definition_stays_while_the_member_has_objects_of_its_own(stack, east):
