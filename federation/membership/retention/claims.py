@@ -4,17 +4,24 @@ import contextlib
 from collections.abc import Collection
 
 from cluster.api import resources
-from cluster.client.discovery import served_resources
 from cluster.client.rest import ApiClient
 from cluster.data.applications.selection import list_all
-from cluster.machinery.objects import Object
+from cluster.machinery.objects import Object, name_of
 from cluster.machinery.status_errors import NotFound
 from federation.membership.retention.kept_volumes import Keeper
-from federation.membership.retention.marks import detach_patch, is_managed, is_retained, retain_patch, reuse_patch
+from federation.membership.retention.marks import (
+    CREATED_FOR,
+    detach_patch,
+    is_managed,
+    is_retained,
+    retain_patch,
+    reuse_patch,
+)
+from federation.membership.retention.owners import leads
 from federation.membership.retention.stateful_sets import ordinal_of_claim, ordinals_of
 
 CLAIMS = resources.named("persistentvolumeclaims")
-MAX_OWNER_DEPTH = 5
+STATEFUL_SETS = resources.named("statefulsets.apps")
 
 
 class MemberClaims:
@@ -63,7 +70,8 @@ class MemberClaims:
             kept = [
                 reference
                 for reference in references
-                if reference["kind"] == "Pod" or not await self._leads(reference, metadata["namespace"], leads_to_owner)
+                if reference["kind"] == "Pod"
+                or not await leads(self._member, reference, metadata["namespace"], leads_to_owner)
             ]
             if kept != references:
                 patch = detach_patch(claim, reason, kept)
@@ -75,38 +83,28 @@ class MemberClaims:
         leads_to_owner = {owner["metadata"]["uid"]: True}
         for kind in (CLAIMS, resources.SECRETS):
             for obj in await list_all(self._member, kind, owner["metadata"].get("namespace") or ""):
-                for reference in obj["metadata"].get("ownerReferences") or ():
-                    if await self._leads(reference, obj["metadata"]["namespace"], leads_to_owner):
-                        await (keeper.keep_claim(obj) if kind == CLAIMS else keeper.keep_object(obj))
-                        break
+                if await self._is_below(obj, leads_to_owner):
+                    await (keeper.keep_claim(obj) if kind == CLAIMS else keeper.keep_object(obj))
 
-    async def _leads(self, reference: Object, namespace: str, known: dict[str, bool], depth: int = 0) -> bool:
-        """Return whether following owner references reaches an object that is true in `known`, which is extended."""
-        uid = reference["uid"]
-        if uid not in known:
-            known[uid] = False
-            owner = await self._read_owner(reference, namespace) if depth < MAX_OWNER_DEPTH else {}
-            for above in owner.get("ownerReferences") or ():
-                known[uid] = known[uid] or await self._leads(above, namespace, known, depth + 1)
-        return known[uid]
+    async def note_operated(self, owner: Object) -> None:
+        """
+        Annotate the claims of the StatefulSets that an operator runs for a custom resource.
 
-    async def _read_owner(self, reference: Object, namespace: str) -> Object:
-        """Return the metadata of the referenced object, or nothing if it does not exist."""
-        wanted = (reference["apiVersion"], reference["kind"])
-        resource = resources.by_kind(*wanted)
-        if resource is None:
-            served, _ = await served_resources(self._member)
-            resource = next(
-                (candidate for candidate in served if (candidate.api_version, candidate.kind) == wanted), None
-            )
-        if resource is None:
-            return {}
-        try:
-            owner = await self._member.get(resource, reference["name"], namespace=namespace * resource.namespaced)
-        except NotFound:
-            return {}
-        metadata: Object = owner["metadata"]
-        return metadata
+        They have no owner, so after the resource's deletion nothing else would tell them from the member's own.
+        """
+        namespace, leads_to_owner = owner["metadata"].get("namespace") or "", {owner["metadata"]["uid"]: True}
+        claims = await self._list(namespace)
+        patch = {"metadata": {"annotations": {CREATED_FOR: f"{owner['kind']} {name_of(owner)}"}}}
+        for stateful_set in await list_all(self._member, STATEFUL_SETS, namespace) if claims else ():
+            if await self._is_below(stateful_set, leads_to_owner):
+                for _, claim in await self._of(stateful_set):
+                    await self._patch(claim, patch)
+
+    async def _is_below(self, obj: Object, known: dict[str, bool]) -> bool:
+        for reference in obj["metadata"].get("ownerReferences") or ():
+            if await leads(self._member, reference, obj["metadata"]["namespace"], known):
+                return True
+        return False
 
     async def _of(self, stateful_set: Object) -> list[tuple[int, Object]]:
         claims = await self._list(stateful_set["metadata"]["namespace"])

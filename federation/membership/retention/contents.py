@@ -10,7 +10,7 @@ from cluster.data.applications.carrying.table import IN_EVERY_NAMESPACE
 from cluster.data.kinds import SESSION, STANDBY
 from cluster.machinery.objects import Object, labels_of
 from cluster.machinery.status_errors import ApiError, Forbidden
-from federation.membership.retention.marks import DATA_KINDS, is_managed, is_retained
+from federation.membership.retention.marks import DATA_KINDS, is_managed, was_federated
 from federation.membership.retention.unmerged import is_unmerged
 
 PAGE = 500
@@ -36,7 +36,7 @@ def keeps_namespace(resource: Resource, obj: Object, *, requested: bool) -> bool
         return True
     return not (
         is_managed(obj)
-        or is_retained(obj)
+        or was_federated(obj)
         or metadata.get("ownerReferences")  # its owner decides
         or (resource.kind, metadata["name"]) in IN_EVERY_NAMESPACE
         or _TOKEN_OF in (metadata.get("annotations") or {})

@@ -22,7 +22,8 @@ from cluster.machinery.objects import Object, annotations_of, key_of, labels_of,
 from cluster.machinery.status_errors import AlreadyExists, NotFound
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership.retention.kept_objects import packed
-from federation.membership.retention.marks import SINCE, is_managed, is_retained, retain_patch
+from federation.membership.retention.marks import SINCE, is_managed, retain_patch, was_federated
+from federation.membership.retention.owners import is_members_own
 from federation.membership.retention.unmerged import is_unmerged
 
 
@@ -72,9 +73,19 @@ class Keeper:
         for claim in await list_all(self._member, CLAIMS, namespace):
             if _is_deleted(claim) and not self._uid:
                 continue
-            if STANDBY in labels_of(claim) or (is_retained(claim) and not _is_used_again(claim, pods)):
-                await self.keep_claim(claim, stays=is_retained(claim) and not _is_deleted(claim))
+            is_left = was_federated(claim) or is_unmerged(claim)
+            if STANDBY in labels_of(claim) or (is_left and not await self._is_used_again(claim, pods)):
+                await self.keep_claim(claim, stays=is_left and not _is_deleted(claim))
                 await self._delete(claim)
+
+    async def _is_used_again(self, claim: Object, pods: Iterable[Object]) -> bool:
+        """Return whether the member's own Pod has started with a claim after it was retained. It may have finished."""
+        for pod in pods:
+            is_later = pod["metadata"]["creationTimestamp"] > annotations_of(claim).get(SINCE, "")
+            is_user = is_later and name_of(claim) in mounted_claims(pod).values()
+            if is_user and await is_members_own(self._member, pod["metadata"]):
+                return True
+        return False
 
     async def _take_standby_records(self, namespace: str) -> None:
         for record in await list_all(self._member, SECRETS, namespace, STANDBY):
@@ -90,13 +101,6 @@ class Keeper:
 
 def _is_deleted(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
-
-
-def _is_used_again(claim: Object, pods: Iterable[Object]) -> bool:
-    """Return whether a Pod has started with a claim after it was retained, as after an installation in the member."""
-    since = annotations_of(claim).get(SINCE, "")
-    later = (pod for pod in pods if pod["metadata"]["creationTimestamp"] > since and not _is_deleted(pod))
-    return any(name_of(claim) in mounted_claims(pod).values() for pod in later)
 
 
 def _selector(uids: Collection[str]) -> str:

@@ -15,6 +15,8 @@ RETAINED = "federation.hanse.io/retained"
 REASON, SINCE = "federation.hanse.io/retained-reason", "federation.hanse.io/retained-since"
 MOVED = "federation.hanse.io/moved"
 """Label of an object that a move has left behind. The next move to its cluster replaces it."""
+CREATED_FOR = "federation.hanse.io/created-for"
+"""Annotation of an operator's claim, which names a deleted custom resource. Unlike RETAINED, it stays on reuse."""
 CLAIM, NAMESPACE = ("", "PersistentVolumeClaim"), ("", "Namespace")
 DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
 DATA_KINDS = frozenset(
@@ -35,6 +37,11 @@ def is_managed(obj: Object) -> bool:
 
 def is_retained(obj: Object) -> bool:
     return (obj["metadata"].get("labels") or {}).get(RETAINED) == "true"
+
+
+def was_federated(obj: Object) -> bool:
+    """Return whether an object remains from a federated one."""
+    return is_retained(obj) or CREATED_FOR in (obj["metadata"].get("annotations") or {})
 
 
 def is_left_behind(obj: Object) -> bool:

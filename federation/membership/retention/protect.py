@@ -84,7 +84,7 @@ async def protect_data(
     if keeper is not None and kind == CLAIM:
         await keeper.keep_claim(live)
     elif kind == NAMESPACE and is_deleted and reason:
-        await vacate(member, name, kept_for)
+        await (keeper or Keeper(member)).vacate(name)
     elif keeper is not None and kind == NAMESPACE:
         await keeper.keep_namespace(name)
     if reason:
@@ -140,6 +140,7 @@ async def _protect_claims(
     elif keeper is not None:
         await claims.keep_owned(live, keeper)
     if not has_claims(live):
+        await claims.note_operated(live)
         return
     await claims.retain_all(live, reason)
     if cause == REQUESTED and recorded_policy(live).get("whenDeleted") == DELETE:

@@ -7,12 +7,14 @@ import pytest
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.data.kinds import RESTORES, SET_ASIDE_BY, definitions
+from cluster.machinery.objects import name_of
 from federation.api.resources import DATA_OPERATIONS
 from federation.applications.members.restores import FAILOVER
 from federation.host.retained import choose_all, delete_retained, list_retained
 from federation.membership.fleet import Fleet
+from federation.membership.retention.contents import keeps_namespace
 from federation.membership.retention.marks import REASON, RETAINED, SINCE, is_managed, is_retained
-from federation.membership.retention.protect import remove_copy, vacate
+from federation.membership.retention.protect import REQUESTED, remove_copy, vacate
 from federation.membership.retention.unmerged import UNMERGED
 from tests.fakes.fake_member import FakeMember
 from tests.federations.simulated.member_syncs import fresh_name, linked
@@ -124,24 +126,64 @@ async def test_namespace_stays_for_what_is_in_it(stack, east, content, why, stay
             assert not is_retained(east.get(resources.NAMESPACES, name))
 
 
+def owned_by(obj):
+    identity = {name: obj["metadata"][name] for name in ("name", "uid")}
+    return [{"apiVersion": obj["apiVersion"], "kind": obj["kind"], **identity}]
+
+
+def remaining_claims(member):
+    return {each["metadata"]["name"] for each in member.objects(CLAIMS) if "deletionTimestamp" not in each["metadata"]}
+
+
 async def test_a_deleted_namespace_keeps_the_claims_that_the_member_owns_or_uses_again(east):
-    def pod(name):
+    def pod(name, **metadata):
         volume = {"name": "data", "persistentVolumeClaim": {"claimName": name}}
         spec = {"containers": [{"name": "app", "image": "app"}], "volumes": [volume]}
-        return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"}, "spec": spec}
+        metadata |= {"name": name, "namespace": "default"}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
     async with east, ApiClient(east.config) as member:
         await member.create(CLAIMS, claim("own"))
-        for name, year in (("unused", 2000), ("used-again", 2000), ("still-used", 2999)):
+        await member.create(CLAIMS, claim("unmerged", annotations={UNMERGED: "it may have writes"}))
+        old = ("unused", "used-again", "used-by-own-set", "used-by-deleted-set")
+        for name, year in (dict.fromkeys(old, 2000) | {"still-used": 2999}).items():
             marks = {"labels": {RETAINED: "true"}, "annotations": {SINCE: f"{year}-01-01T00:00:00Z"}}
             await member.create(CLAIMS, claim(name, **marks))
         for name in ("used-again", "still-used"):
             await member.create(resources.PODS, pod(name))
+        for name in ("own-set", "deleted-set"):
+            owner = await member.create(SETS, stateful_set(name, 0))
+            await member.create(resources.PODS, pod(f"used-by-{name}", ownerReferences=owned_by(owner)))
+        await member.delete(SETS, "deleted-set", namespace="default")
+        assert east.get(resources.PODS, "used-by-deleted-set", "default")
 
         await vacate(member, "default", "")
 
-        left = [each["metadata"] for each in east.objects(CLAIMS)]
-        assert {each["name"] for each in left if not each.get("deletionTimestamp")} == {"own", "used-again"}
+        assert remaining_claims(east) == {"own", "used-again", "used-by-own-set"}
+
+
+@pytest.mark.parametrize("cause", [REQUESTED, "was evicted"])
+async def test_the_claims_of_an_operators_stateful_set_do_not_outlast_a_deleted_namespace(east, cause):
+    """They have no owner, like the member's own claims."""
+    widgets = resources.Resource("db.test", "v1", "widgets", "Widget", True)
+    async with east, ApiClient(east.config) as member:
+        await member.create(DEFINITIONS, widget_definition("db.test"))
+        database = await member.create(widgets, {**WIDGET, "apiVersion": "db.test/v1"}, namespace="default")
+        wanted = stateful_set("db", 1)
+        wanted["metadata"]["ownerReferences"] = owned_by(database)
+        await member.create(SETS, wanted)
+        await member.create(SETS, stateful_set("own", 1))
+        for name in ("db", "own"):
+            await member.create(CLAIMS, claim(f"data-{name}-0", labels={"app": name}))
+
+        await remove_copy(member, widgets, database["metadata"], cause)
+
+        claims = east.objects(CLAIMS)
+        assert not any(map(is_retained, claims)), "backups would leave out a claim that the operator uses again"
+        assert [name_of(each) for each in claims if keeps_namespace(CLAIMS, each, requested=True)] == ["data-own-0"]
+        assert all(keeps_namespace(CLAIMS, each, requested=False) for each in claims)
+        await vacate(member, "default", "")
+        assert remaining_claims(east) == {"data-own-0"}
 
 
 async def test_definition_stays_while_the_member_has_objects_of_its_own(stack, east):
@@ -182,10 +224,6 @@ async def test_retention_policy_applies_to_the_users_changes_and_not_to_moves(st
 
 
 async def test_claims_that_garbage_collection_would_take_along_are_detached(east):
-    def owned_by(obj):
-        identity = {name: obj["metadata"][name] for name in ("name", "uid")}
-        return [{"apiVersion": obj["apiVersion"], "kind": obj["kind"], **identity}]
-
     widgets = resources.Resource("db.test", "v1", "widgets", "Widget", True)
     async with east, ApiClient(east.config) as member:
         await member.create(DEFINITIONS, widget_definition("db.test"))
