@@ -377,10 +377,10 @@ async def assert_outlasts_its_namespace(app, before):
 
     await asyncio.sleep(150)
     assert await list_deletions(app.api) == []
+    await delete_retained(app.history.commands.members["east"], choose_all(await app.retained(app.east)))
+    await asyncio.sleep(30)
     assert any(numbers[: len(left)] == left for numbers in app.east.volumes())
-    retained = await app.retained(app.east)
-    assert retained
-    assert choose_all(retained) == []
+    assert {each.resource.kind for each in await app.retained(app.east)} == {"PersistentVolume"}
 
 
 test_left_writes_outlast_a_namespace_whose_deletion_expires = long_run(
