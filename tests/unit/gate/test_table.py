@@ -29,8 +29,8 @@ def test_every_test_file_is_in_a_group_that_runs_its_short_tests():
 @pytest.mark.timeout(180)
 def test_the_tests_that_only_the_pool_runs_can_be_imported():
     """Otherwise a renamed helper is noticed only when its group next runs."""
-    folders = [f"tests/{name}" for name in ("soak", "machines", "guests")]
-    argv = [sys.executable, "-m", "pytest", "--collect-only", "-qq", "-pno:cacheprovider", *folders]
+    files = sorted(files_of(POOL.values()) - files_of(FIXED.values()))
+    argv = [sys.executable, "-m", "pytest", "--collect-only", "-qq", "-pno:cacheprovider", *files]
     done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, (done.stdout + done.stderr)[-3000:]

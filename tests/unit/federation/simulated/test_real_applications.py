@@ -7,8 +7,8 @@ import pytest
 from cluster.api.resources import PODS
 from cluster.clock import unix_time
 from cluster.data.kinds import CLAIMS, SCHEDULES
+from cluster.problems import Severity
 from federation.errors import FederateError
-from federation.problems.find import CRITICAL
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.backup_sites import DECLARED, backup_sites
 from tests.federations.simulated.data_applications import database, protected, stateful_set
@@ -133,7 +133,7 @@ async def test_without_a_fresh_copy_the_owner_is_notified_and_a_reboot_loses_not
     assert "--force" not in hold["command"]
     await asyncio.sleep(120)
     assert (await app.status())["down"]
-    assert CRITICAL in [problem.severity for problem in await problems(app)]
+    assert Severity.CRITICAL in [problem.severity for problem in await problems(app)]
 
     await app.east.change_node(node, power=True)
     status = await app.protected()
@@ -205,7 +205,7 @@ async def test_an_application_without_a_ready_pod_is_a_critical_problem_with_the
     status = await app.until(lambda status: "unschedulable" in status["down"])
     assert status["state"] == "AtRisk"
     await asyncio.sleep(120)
-    assert CRITICAL in [problem.severity for problem in await problems(app)]
+    assert Severity.CRITICAL in [problem.severity for problem in await problems(app)]
 
 
 @long_run
