@@ -5,10 +5,10 @@ import copy
 import datetime as dt
 import importlib
 import io
-import itertools
 import os
 import pkgutil
 import shutil
+import sys
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -96,7 +96,7 @@ class SimulatedSite(Site):
         self.failpoints: list[str] = []
         """Those that the last command has reached."""
         self._outages: dict[Failpoint, Host] = {}
-        self._numbers = itertools.count(1)
+        self._numbers = iter(range(1, sys.maxsize))  # unlike itertools.count, it can be copied
         self._old_disks: list[tuple[str, Identity]] = []
         self._old_kubelets: list[tuple[str, dt.datetime]] = []
         """The name of each existing host that was lost, and when its kubelet's certificate was issued."""

@@ -1,8 +1,8 @@
 """The state of the simulated hosts, and the rules by which their services start and reach each other."""
 
-import itertools
 import json
 import re
+import sys
 import time
 from dataclasses import dataclass, field
 from typing import Any
@@ -205,7 +205,7 @@ class World:
         """The host, the unit, and the Kubernetes version or the release of each service that cannot start."""
         self.reported_addresses: dict[str, str] = {}
         """The address in a Node's status, by name. The other Nodes have none."""
-        self._numbers = itertools.count(1)
+        self._numbers = iter(range(1, sys.maxsize))  # unlike itertools.count, it can be copied
         self._is_settled = False
 
     def add_host(self, name: str, address: str) -> Host:
