@@ -262,3 +262,11 @@ def test_a_deletion_is_undone_once_a_turn_has_moved_the_rest_of_the_application_
     shape = replace(SMALL, copy_seconds=10, fencing=True, is_quick=True)
     lines = ["windows east", "add_workload", "wait 6", "undo_deletion claim 70", "repair"]
     assert "move it back first" in "\n".join(run_history(History(lines, shape, seed=6661195)))
+
+
+def test_a_restore_whose_backup_expires_while_the_application_stops_replaces_no_claim():
+    shape = replace(SMALL, copy_seconds=10, fencing=True, is_quick=True)
+    lines = ["windows", "add_workload", "wait 4", "limit_history", "wait 62", f"go_back 10 {CLAIM}", "wait 20"]
+    story = "\n".join(run_history(History([*lines, "repair"], shape, seed=6974081)))
+    assert "failed: the repository has no backup" in story
+    assert "(Failover)" not in story

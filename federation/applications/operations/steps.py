@@ -58,7 +58,7 @@ async def open_steps(
         Stage.PLANNING: steps.plan,
         Stage.WAITING: steps.wait,
         Stage.STOPPING: partial(steps.run_each, _Part.stop),
-        Stage.BACKING_UP: partial(steps.run_each, lambda part: part.last_writes.save()),
+        Stage.BACKING_UP: partial(steps.run_each, _Part.save),
         Stage.RESTORING: steps.restore,
         Stage.SWITCHING: steps.switch,
         Stage.STARTING: steps.start,
@@ -184,7 +184,7 @@ class _Part:
             decisions.data,
             decisions.key,
         )
-        self.last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
+        self._last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
         self._points, self._crowding = FromPoint(decisions), Crowding(decisions.key.namespace)
         self.why_unfenced = self.why_target_unfenced = ""
         """What was known about the source and the target just before the switch."""
@@ -269,10 +269,25 @@ class _Part:
         return Outcome(Event.SOURCE_READY)
 
     async def stop(self) -> Outcome:
-        outcome = await self.last_writes.stop()
+        outcome = await self._last_writes.stop()
         if outcome.event is Event.ABANDONED and self.decisions.others:  # they still save their claims
             await self.context.save(skipped=_SAVING)
         return outcome
+
+    async def save(self) -> Outcome:
+        """
+        Save the last writes, and confirm that the chosen backup still exists. Raises Refusal.
+
+        A scheduled backup can have made it expire, but none runs after the last one. If only the restore noticed that,
+        the application could no longer start again on its own claims.
+        """
+        if (outcome := await self._last_writes.save()) != DONE:
+            return outcome
+        decider = self.decisions.now()
+        name, is_in_place = decider.operation.backup, decider.operation.status.target == decider.state.cluster
+        if name and is_in_place and all(each["name"] != name for each in decider.situation.status.get("backups", ())):
+            await self._require_backup(decider)  # the status does not list all backups
+        return DONE
 
     async def proven_switch(self) -> Switch | None:
         """Return the switch, or else show for a moment which proof it lacks. A new leader has to get that again."""
