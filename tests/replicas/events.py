@@ -272,6 +272,9 @@ class Events:
             wait = Wait(seconds, 0.05)
             while uids & {pod["metadata"]["uid"] for pod in self._pods(node)} and await wait.pause():
                 pass
+            if node == self._simulation.leader:  # only the next one can create the Pods again
+                promises = self._ledger.promises
+                promises |= {volume: (own, time + ELECTION_SECONDS) for volume, (own, time) in promises.items()}
             self._ledger.excuse(node, seconds + 15)
             await self._fault("power", [node], seconds)
 
