@@ -225,6 +225,8 @@ class Ledger:
         self._copy_time, time = standby["time"], seconds_of(standby["time"])
         if story.shape.is_quorum or story.is_deleted:
             return
+        if story.status["state"] != "Protected" and all(claim["name"] != CLAIM for claim in story.status["claims"]):
+            return  # its workload was deleted, and has left its Pods
         is_older = any(claim["name"] == CLAIM for claim in standby["olderClaims"])
         if len(story.status["claims"]) > 1 and (self.has_lost_volume or is_older):
             return  # the standby keeps its last good copy of this claim, and updates the others
@@ -295,7 +297,9 @@ class Ledger:
             for loss in self._restores.values()
             if loss.since <= self._story.writes[number].time <= loss.since + PREFERENCE_SECONDS
         ]
-        unnamed = self._without(application, *named, by_hand, passed_over, self._excused)
+        # The last backup of a replaced volume stays too, and may be newer than the standby's copy that is named.
+        in_last_backup = self._accepted & self._backed_up() if named else ()
+        unnamed = self._without(application, *named, by_hand, passed_over, in_last_backup, self._excused)
         self._expect(not unnamed, f"the status names no protected copy of the writes: {ranges(unnamed)}")
         losses = [*self._restores.values(), *self._unmerged.values(), *self._promotions]
         missing = self._without(application, self._accepted)

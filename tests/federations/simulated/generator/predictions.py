@@ -106,9 +106,13 @@ class Predictions:
         return self._running(self._sites[name]).keys() >= self._shape.needed()
 
     def _wanted(self) -> Counter[str]:
-        """No failover replaces an application that still serves, so a dead node may leave it with fewer replicas."""
+        """
+        No failover replaces an application that still serves, so a dead node may leave it with fewer replicas.
+
+        Without the API, the Pods of a node that has returned do not start either.
+        """
         shape, pods = self._shape, self._shape.pods()
-        if not all(each.has_power for each in self._owner.machines.values()):
+        if not (self._owner.has_api and all(each.has_power for each in self._owner.machines.values())):
             pods = {name: 1 if shape.is_probed else pods[name] for name in shape.needed()}
             pods |= {NAME: 2} if shape.is_quorum else {}
         return Counter({name: max(1, count - self._pending[name]) for name, count in pods.items()})
