@@ -1,9 +1,11 @@
 """What must hold after each step of a history. The checks use only the output of commands, and the operator's files."""
 
 import datetime as dt
+import json
 import re
 import shlex
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from cluster.api.storage.replicas import GIVE_UP_NODE
@@ -96,12 +98,23 @@ def follow_advice(team: Team, kill_at: Failpoint = 0) -> None:
         else:
             team.status, team.remedy, team.lost = status, (), set()
             return
-        if arguments and (result := run_checked(team, giving_up_data(team, arguments), kill_at)).exit_code > 0:
+        if arguments and (result := _run_advised(team, arguments, kill_at)).exit_code > 0:
             has_ended_move = re.search("so the move was canceled|files from before the move are kept", str(result))
             if not (has_ended_move and team.lost):
                 raise BadAdviceError(f"the advised command fails: {result}")
         kill_at = 0
     raise BadAdviceError(f"the cluster is not healthy after {MAX_ADVICE} advised commands")
+
+
+def _run_advised(team: Team, arguments: Sequence[str], kill_at: Failpoint) -> Result:
+    """The inventory lacks a worker that was being removed, and a restore on new hosts asks for it."""
+    result = run_checked(team, giving_up_data(team, arguments), kill_at)
+    if "To keep a worker with its Pods and volumes, list it" not in str(result):
+        return result
+    inventory = json.loads(Path(arguments[-1].removeprefix("--inventory=")).read_text())
+    inventory["hosts"] += [team.known_hosts[name] for name in re.findall(r"(\S+): SSH login succeeds", str(result))]
+    before = arguments[:-1] if arguments[-1].startswith("--") else arguments[:-2]
+    return run_checked(team, [*before, team.inventory_option(inventory)], kill_at)
 
 
 def giving_up_data(team: Team, arguments: Sequence[str]) -> Sequence[str]:

@@ -44,6 +44,8 @@ class Team:
     lost: set[str] = field(default_factory=set)
     """The hosts that the operators know to be lost for good since the cluster was last healthy."""
     log: list[str] = field(default_factory=list)
+    known_hosts: dict[str, Any] = field(default_factory=dict)
+    """Each host as an inventory has last listed it."""
     numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
     @property
@@ -81,7 +83,9 @@ class Team:
         self.site.destroy_host(host)
 
     def inventory(self) -> dict[str, Any]:
-        return self.succeed("inventory", self.cluster, "--show-secrets").events[-1]
+        inventory = self.succeed("inventory", self.cluster, "--show-secrets").events[-1]
+        self.known_hosts = self.known_hosts | {host["name"]: host for host in inventory.get("hosts", ())}
+        return inventory
 
     def inventory_option(self, inventory: Mapping[str, Any]) -> str:
         """Write a new file each time, because an advised command may refer to an earlier one."""

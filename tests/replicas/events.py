@@ -2,12 +2,13 @@
 
 import asyncio
 import math
+import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 
 from cluster.api.resources import CONFIG_MAPS, NODES, PODS
 from cluster.api.storage import replicas
-from cluster.api.storage.replicas import GIVE_UP_NODE, Reason, survival_of
+from cluster.api.storage.replicas import GIVE_UP_NODE, WAIVE, Reason, survival_of
 from cluster.clock import monotonic, unix_time
 from cluster.controller_manager.workloads.controller_revision import REVISIONS
 from cluster.data.applications.changes.claims import VOLUMES
@@ -295,6 +296,13 @@ class Events:
             # For a deleted Node without a lease, the request confirms that its machine is switched off.
             if record and record.node == node and (stored or (record.term and record.term.is_enforced)):
                 self._plane.change(CLAIMS, claim, "metadata", annotations=annotations_of(claim) | {GIVE_UP_NODE: node})
+
+    @event(0)
+    async def continue_from_copy(self, _node: str, _seconds: float) -> None:
+        """A person runs the command of each claim whose node has only a copy."""
+        for claim in self._simulation.claims():
+            if waiver := re.search(f"has only a copy .* {WAIVE}=([^`]+)`", survival_of(claim).message):
+                self._plane.change(CLAIMS, claim, "metadata", annotations=annotations_of(claim) | {WAIVE: waiver[1]})
 
     @event(2)
     async def declare_out_of_service(self, node: str, seconds: float) -> None:

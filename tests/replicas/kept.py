@@ -83,6 +83,24 @@ SLOW = {
         [(1, "cut_power", "source", 170), (110, "restore_etcd"), (20, "give_up")],
         {"promotions": 2, "missing writes": 0},
     ),
+    "a restored record names the replica's node, and the node with the files is down": (
+        World(4, 3, Shape.TWO_CLAIMS),
+        [
+            (25, "drain", "source", 20),
+            (40, "cut_power", "source", 150),
+            (1, "restore_etcd"),
+            (80, "continue_from_copy"),
+        ],
+        {"promotions": 0, "missing writes": 4, "own copies": 2},
+    ),
+    "a restored record names a node with an old copy, and a third node has a newer one": (
+        World(6, 3, Shape.TWO_CLAIMS),
+        [
+            *((25, "drain", "source", 15), (20, "cut_power", "replica", 200), (194, "cut_power", "source", 200)),
+            *((1, "restore_etcd"), (80, "continue_from_copy")),
+        ],
+        {"promotions": 0, "missing writes": 2, "own copies": 2},
+    ),
     "a lease outlasts an outage of the API and a cut from the witness": (
         World(4, 3, Shape.SHARED),
         [(1, "stop_api", "source", 60), (70, "cut_from_nodes", "source", 60)],

@@ -69,6 +69,7 @@ class Ledger:
         self.front_end_promise: tuple[str, float] | None = None
         self.emptied_nodes: set[str] = set()
         """Those whose Pods a person has had deleted."""
+        self._on_own_copy: set[str] = set()
         self.pinned = ""
         """The node that the application's template names."""
         self._wrong_since: dict[str, float] = {}
@@ -169,6 +170,9 @@ class Ledger:
             claim = change.stored.decode(CLAIMS)
             self._requests[name_of(claim)] = node = annotations_of(claim).get(replicas.GIVE_UP_NODE, "")
             self.excuse(node)
+            if "taken the place of the lost files" in annotations_of(claim).get(replicas.MISSING_WRITES, ""):
+                self._on_own_copy.add(name_of(claim))
+                self.counts["own copies"] = len(self._on_own_copy)
             if survival := survival_of(claim):
                 self._note_change(name_of(claim), f"{survival.reason}: {survival.message.partition(' At the')[0]}")
         if change.stored.key.name != replicas.NAME:

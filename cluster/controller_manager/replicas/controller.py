@@ -291,6 +291,8 @@ def _main_job(work: Work, facts: Facts, decision: Decision) -> Job | None:
             promote = partial(takeover.promote, is_answering=host.has_answered and not host.disk_failure)
             run = partial(promote, work, target, facts.new_term, decision.proof)
             return Job((decision.action, nodes, decision.proof), work, run)
+        case Action.ACTIVATE:
+            return Job((decision.action, nodes[0]), work, partial(takeover.activate_own_copy, work))
         case _:
             return None
 

@@ -208,6 +208,9 @@ class Copying:
         excluded = {record.node, *(term.node for term in record.terms)}
         nodes = [node for node in (record.others if is_closed else work.ready_nodes()) if node not in excluded]
         found = [node for node, has in zip(nodes, await for_each(nodes, has_newer_files), strict=True) if has]
+        if not found and role is Role.REPLICA:  # the node with the files may be lost
+            times = await for_each([record.node, *nodes], lambda node: self._copy_time(volume, node))
+            found = [nodes[times.index(max(times)) - 1]] if max(times) > times[0] > 0 else []
         if len(found) == 1:
             await work.records.change_each(
                 {volume: record}, lambda old: replace(handed_over(old, found[0]), replica="")
@@ -216,6 +219,16 @@ class Copying:
         if not is_closed:
             work.progress[volume].errors[FILES] = why = f"node {record.node} lacks the files of volume {volume}"
             raise BackupError(why)
+
+    async def _copy_time(self, volume: str, node: str) -> float:
+        """Return the time of the node's last copy, or 0 if it has none or does not respond."""
+        with contextlib.suppress(BackupError, ApiError, TimeoutError):
+            async with asyncio.timeout(INTERVAL):
+                copies = await self._work.copies(node).complete([volume])
+                return max(
+                    (copy.time.timestamp() for copy in copies if copy.name.startswith(REPLICA_PREFIX)), default=0
+                )
+        return 0
 
     async def _is_behind_replica(self, volume: str, listing: Listing) -> bool:
         """A node that was removed after a promotion can join again with its old files, which no record mentions."""

@@ -14,8 +14,9 @@ from cluster.data.replicas.facts import Facts
 from cluster.data.replicas.groups import Group, Member
 from cluster.data.replicas.loss_notes import loss_of
 from cluster.data.replicas.placement import choose_target
-from cluster.data.safeguards import Proof
+from cluster.data.safeguards import Proof, Safeguard
 from cluster.machinery.objects import key_of
+from cluster.machinery.timestamps import format_time
 from cluster.shell_quoting import shell_command
 
 _FORGET_SECONDS = 1.5 * NODE_WAIT.total_seconds()
@@ -28,6 +29,8 @@ class Action(StrEnum):
     SWITCH = "switch"
     """Hand the volumes over from a node that responds, with all writes."""
     PROMOTE = "promote"
+    ACTIVATE = "activate"
+    """Continue from the copy that the group's own node has instead of the files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +69,36 @@ def decide(group: Group, facts: Facts) -> Decision:
     is_pointless = host.has_answered and not has_replica and FILES not in facts.errors
     lacks_all_files = FILES in facts.errors and not promotion.has_replica(group, facts)
     if why_lost or group.is_revoked or lacks_all_files or (is_requested and not (is_healthy or is_pointless)):
-        return _without_source(group, facts, why_lost)
-    return _with_source(group, facts, rejects_request=is_requested)
+        decision = _without_source(group, facts, why_lost)
+    else:
+        decision = _with_source(group, facts, rejects_request=is_requested)
+    may_have_copy = FILES in facts.errors and host.has_answered and not (why_lost or group.is_revoked)
+    return _with_own_copy(group, facts, decision) if may_have_copy else decision
+
+
+def _with_own_copy(group: Group, facts: Facts, decision: Decision) -> Decision:
+    """
+    Offer the copy that the group's own node has instead of the files. No ready node has a later one.
+
+    A restore of etcd has then taken the record back to the time before a switch, and the other node is missing. The
+    record does not say which one that is, so only a person can know that it is lost.
+    """
+    to_survey = (group.node, *decision.to_survey)
+    if (own := facts.holdings.get(group.node)) is None:
+        return dataclasses.replace(decision, to_survey=to_survey)
+    needed = {Safeguard.LOSS_LIMIT, Safeguard.FENCING}
+    what = f"Node {group.node} has only a copy from {format_time(own.time)}."
+    if needed <= promotion.waived(group, facts):
+        action, condition = Action.ACTIVATE, (Reason.PROMOTING, f"{what} The claim continues from it.")
+    else:
+        why = (
+            "The files have moved to another node since the snapshot that etcd was restored from. Bring that node back."
+        )
+        how = f"If it is lost, switch it off, and then run `{promotion.request_command(group, needed)}`."
+        action, condition = Action.COPY, (Reason.WAITING_FOR_NODE, f"{what} {why} {how}")
+    return Decision(
+        records=group.records, action=action, target=group.replica, condition=condition, to_survey=to_survey
+    )
 
 
 def _with_pinned_pods(group: Group, facts: Facts) -> Facts:

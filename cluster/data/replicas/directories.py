@@ -27,7 +27,7 @@ from cluster.data.errors import BackupError, Reason
 from cluster.data.kinds import CLAIMS, RETAINED, RETAINED_REASON, RETAINED_SINCE, STANDBY
 from cluster.data.replicas.facts import Holding
 from cluster.data.replicas.groups import Member
-from cluster.data.replicas.loss_notes import loss_of
+from cluster.data.replicas.loss_notes import loss_of, with_outcome
 from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
 from cluster.data.standbys.storage import wait_until_bound
@@ -62,7 +62,10 @@ async def holding_on(work: Work, node: str) -> Holding | None:
     if len(roles := [listing.role for listing in listings if listing]) < len(names):
         return None
     terms = [term for record in work.group.records.values() for term in record.terms if term.node == node]
-    if terms and set(roles) != {Role.REPLICA}:
+    if node == work.group.node:  # it has the current files, unless a restore of etcd has taken the record back
+        if Role.REPLICA not in roles:
+            return None
+    elif terms and set(roles) != {Role.REPLICA}:
         is_whole = Role.REPLICA not in roles and len(terms) == len(names)
         return Holding(min(parse_time(term.complete_until) for term in terms), is_own=True) if is_whole else None
     complete = [copy for copy in await copies.complete(names) if copy.name.startswith(REPLICA_PREFIX)]
@@ -92,7 +95,7 @@ async def settle(work: Work, node: str, records: Mapping[str, Record]) -> None:
     def without_term(record: Record) -> Record:
         """Without an outcome, the node has lost its files. The claim then keeps the sentences of the promotion."""
         if (loss := _loss_on(node, record)) and all(outcome.loss != loss for outcome in record.outcomes):
-            record = _with_outcome(record, Outcome(loss=loss, text=loss))
+            record = with_outcome(record, Outcome(loss=loss, text=loss))
         return replace(record, terms=tuple(term for term in record.terms if term.node != node))
 
     if node in work.group.given_up:
@@ -124,7 +127,7 @@ async def _store_outcome(work: Work, member: Member, record: Record, node: str, 
     text = fate and f"Node {node} had writes that the claim lacks. {fate}"
 
     def with_result(stored: Record) -> Record:
-        return _with_outcome(stored, Outcome(loss=_loss_on(node, stored), text=text))
+        return with_outcome(stored, Outcome(loss=_loss_on(node, stored), text=text))
 
     await work.records.change_each({member.name: record}, with_result)
     if member.claim is not None:
@@ -134,10 +137,6 @@ async def _store_outcome(work: Work, member: Member, record: Record, node: str, 
 
 def _loss_on(node: str, record: Record) -> str:
     return loss_of(next((term for term in record.terms if term.node == node), None))
-
-
-def _with_outcome(record: Record, outcome: Outcome) -> Record:
-    return record if outcome in record.outcomes else replace(record, outcomes=(*record.outcomes, outcome))
 
 
 def _retained_name(claim: str, copy: str) -> str:

@@ -8,11 +8,17 @@ loss never hides another. Only objects.py writes the annotation, from what the r
 import re
 from collections.abc import Collection, Iterable
 
+from msgspec.structs import replace
+
 from cluster.api.storage.replicas import Outcome, Record, Term
 
 
 def describe_loss(node: str, successor: str, time: str) -> str:
     return f"The replica on node {successor} has taken the place of node {node}. Writes after {time} may be missing."
+
+
+def describe_own_copy(node: str, time: str) -> str:
+    return f"The copy on node {node} has taken the place of the lost files. Writes after {time} may be missing."
 
 
 def entries_of(note: str) -> list[str]:
@@ -38,6 +44,10 @@ def next_note(note: str, terms: Iterable[Term], outcomes: Collection[Outcome]) -
     for text in (*(loss for loss in map(loss_of, terms) if loss not in replaced), *texts):
         note += "" if text in note else f" {text}"
     return " ".join(note.split())
+
+
+def with_outcome(record: Record, outcome: Outcome) -> Record:
+    return record if outcome in record.outcomes else replace(record, outcomes=(*record.outcomes, outcome))
 
 
 def final_outcomes(record: Record) -> list[Outcome]:

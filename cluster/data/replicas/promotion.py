@@ -97,7 +97,8 @@ def successor_of(group: Group, facts: Facts) -> str:
     """
     if has_replica(group, facts):
         return group.replica
-    return max(facts.holdings, key=lambda node: facts.holdings[node].time, default="")
+    others = (node for node in facts.holdings if node != group.node)
+    return max(others, key=lambda node: facts.holdings[node].time, default="")
 
 
 def why_not_promote(group: Group, facts: Facts, *, is_lost: bool) -> str:

@@ -10,16 +10,19 @@ from msgspec.structs import replace
 
 from cluster.api.resources import NODES
 from cluster.api.storage.local_volumes import Role
-from cluster.api.storage.replicas import RENEWAL, Record, Term
+from cluster.api.storage.replicas import RENEWAL, WAIVE, Outcome, Record, Term
 from cluster.client.rest import get_or_none
 from cluster.clock import monotonic
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.errors import BackupError
+from cluster.data.kinds import CLAIMS
 from cluster.data.leases.promises import after_mark
+from cluster.data.replicas.condition import FILES
 from cluster.data.replicas.copying import Copying
 from cluster.data.replicas.decision import promoted
 from cluster.data.replicas.directories import holding_on, unchanged_copy
 from cluster.data.replicas.facts import LEASE_WAIT
+from cluster.data.replicas.loss_notes import describe_own_copy, with_outcome
 from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
 from cluster.data.safeguards import Proof
@@ -52,6 +55,21 @@ async def promote(work: Work, successor: str, new_term: str, proof: Proof, *, is
 
     await work.records.change(group.names, decide)
     log.info("node %s has taken over %s from node %s, with the proof %s", successor, group.key, group.node, proof)
+
+
+async def activate_own_copy(work: Work) -> None:
+    """Let the group's node continue from its copy. The loss is recorded first. Raises BackupError or ApiError."""
+    group = work.group
+    if (holding := await holding_on(work, group.node)) is None:
+        raise BackupError(f"node {group.node} has no complete copy")
+    text = describe_own_copy(group.node, format_time(holding.time))
+    outcome = Outcome(loss=text, text=text)
+    await work.records.change_each(group.records, lambda record: replace(with_outcome(record, outcome), replica=""))
+    await _activate(work, work.copies(group.node), REPLICA_PREFIX)
+    for namespace, name in map(key_of, group.claims.values()):  # the waiver must not apply to a later loss of the node
+        await work.client.patch(CLAIMS, name, {"metadata": {"annotations": {WAIVE: None}}}, namespace=namespace)
+    for progress in work.progress.values():
+        progress.errors.pop(FILES, None)
 
 
 async def _from_replica(work: Work, target: NodeCopies, *, is_answering: bool) -> list[dt.datetime]:

@@ -255,6 +255,12 @@ def _without_files(
     """After a restore of etcd, another node may have the files."""
     if record.node in up and (found := [node for node in up if name in up[node].volumes]):
         return replace(handed_over(record, found[0]), replica=""), Reason.SWITCHING
+    copies = {node: host.replicas[name] for node, host in up.items() if name in host.replicas}
+    if record.node in copies and len(copies[newest := max(copies, key=copies.get)]) > len(copies[record.node]):
+        return replace(handed_over(record, newest), replica=""), Reason.SWITCHING
+    if record.node in copies and is_given_up:
+        up[record.node].volumes[name] = Volume(list(up[record.node].replicas.pop(name)))
+        return replace(record, replica=""), Reason.PROMOTING
     replica = up.get(record.replica)
     if (
         replica
@@ -267,12 +273,13 @@ def _without_files(
 
 
 def exposed_claims(etcd: Etcd, host: str) -> set[str]:
-    """Return the claims whose volume is on the host, and has no replica."""
+    """Return the claims whose volume is on the host, and has no replica on a node that stays."""
+    staying = {name for name, node in objects(etcd, NODES).items() if LEAVING not in annotations_of(node)}
     records = replicas.records_in(etcd.objects.get(RECORDS))
     return {
         volume["spec"]["claimRef"]["name"]
         for name, volume in objects(etcd, VOLUMES).items()
-        if host_of_volume(volume) == host and not (name in records and records[name].replica)
+        if host_of_volume(volume) == host and not (name in records and records[name].replica in staying)
     }
 
 
