@@ -1,10 +1,12 @@
 """PostgreSQL on the class `replicated` continues when its node answers but cannot write, or is switched off early."""
 
+import re
+import shlex
 import time
 
 import pytest
 
-from cluster.api.storage.replicas import MISSING_WRITES
+from cluster.api.storage.replicas import MISSING_WRITES, WAIVE, survival_of
 from cluster.machinery.objects import annotations_of
 from cluster.settings import LOCAL_VOLUMES_DIR
 from tests.machines.conftest import operator  # noqa: F401
@@ -66,6 +68,29 @@ def test_a_read_only_disk_is_a_loss(db, cluster):
     wait_for(lambda: db.record.replica not in ("", before.node), "another node has the replica")
     for verb in ("kill", "start"):
         cluster.power(verb, before.node)
+
+
+def test_a_restored_record_names_the_replica_and_the_node_with_the_files_is_lost(db, cluster):
+    before, site = db.wait_replicated(), cluster.site
+    site.provision("etcd", "snapshot", site.name)
+    db.kubectl("drain", before.node, "--ignore-daemonsets", "--delete-emptydir-data", "--pod-selector=app=db")
+    wait_for(lambda: db.pod_node == before.replica, "the Pod is beside the replica")
+    db.kubectl("uncordon", before.node)
+    with db.writing() as commits:
+        pass
+    assert db.wait_replicated().replica == before.node
+    db.kubectl("cordon", before.node)  # so that its replica is not promoted before the restore
+    cluster.power("kill", before.replica)
+
+    site.provision("etcd", "restore", site.name, f"--without={before.replica}", "--yes")
+
+    advice = wait_for(
+        lambda: re.search("only a copy .* `kubectl (.+)`", survival_of(db.claim).message), "it has advice"
+    )
+    site.kubectl(*shlex.split(advice[1]))
+    assert require_only_stated_loss(db, commits) == []
+    assert (db.pod_node, annotations_of(db.claim).get(WAIVE)) == (before.node, None)
+    cluster.power("start", before.replica)
 
 
 def test_an_outage_of_all_hosts_is_not_lost_data(db, cluster):
