@@ -17,6 +17,7 @@ REJECTED = (2, 3)
 """The exit codes for invalid input and for unfit hosts."""
 MAX_ADVICE = 10
 _AFTER_LOSS = re.compile(r"After a permanent loss, run `provision ([^`]+)`")
+_TEMPORARY = re.compile(r"snapshots/\..*")
 _KEY_FILES = ("ca.key", "etcd/ca.key", "front-proxy-ca.key", "sa.key", "snapshot.key")
 _NOT_STATE = ("ledger", "lock", "known_hosts", "shared-state.json", "shown.json")
 """Logs, locks and records of what was observed."""
@@ -56,6 +57,8 @@ def run_checked(team: Team, arguments: Sequence[str], kill_at: Failpoint = 0) ->
     result = team.run(arguments, kill_at)
     if result.exit_code in REJECTED or "--dry-run" in arguments:
         after = fingerprint(team)
+        # Whichever command next takes the lock deletes the temporary files of one that was killed.
+        before = {name: value for name, value in before.items() if name in after or not _TEMPORARY.fullmatch(name)}
         if changed := sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name)):
             raise RejectedChangeError(f"the command changed {', '.join(changed[:8])}")
     return result
