@@ -11,6 +11,12 @@ from pathlib import Path
 from tests.groups.group import ROOT
 
 PAGE_SUFFIXES = (".md", ".png", ".svg")
+MODELS = (
+    "tests/operators/",
+    "tests/replicas/",
+    "tests/federations/simulated/generator/",
+    "tests/federations/small_worlds/",
+)
 
 
 def is_page(name: str) -> bool:
@@ -25,8 +31,12 @@ def is_page(name: str) -> bool:
 
 
 def is_test_module(name: str) -> bool:
-    """Return whether the file has tests. No file imports it, so it matters only to the groups that run or read it."""
-    return name.startswith("tests/") and fnmatch(Path(name).name, "test_*.py")
+    """
+    Return whether the file has tests, or a model that generates histories for them.
+
+    No program that a test starts imports it, so it matters only to the groups whose pytest has run or read it.
+    """
+    return name.startswith("tests/") and fnmatch(Path(name).name, "*.py" if name.startswith(MODELS) else "test_*.py")
 
 
 @dataclass(frozen=True)
