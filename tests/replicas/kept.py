@@ -101,6 +101,19 @@ SLOW = {
         ],
         {"promotions": 0, "missing writes": 2, "own copies": 2},
     ),
+    "a restored record names a node without a directory, and a third node has a copy": (
+        World(6, 3, Shape.TWO_CLAIMS),
+        [
+            *((25, "drain", "source", 15), (20, "cut_power", "replica", 150), (194, "cut_power", "source", 200)),
+            *((1, "restore_etcd"), (80, "continue_from_copy")),
+        ],
+        {"promotions": 0, "missing writes": 2, "own copies": 2},
+    ),
+    "a restored record names a node that has been down since a switch, and the later files are retained": (
+        World(6, 3, Shape.TWO_CLAIMS),
+        [(25, "drain_and_cut_power", "source", 200), (194, "cut_power", "source", 200), (1, "restore_etcd")],
+        {"promotions": 0, "retained claims": 2},
+    ),
     "a lease outlasts an outage of the API and a cut from the witness": (
         World(4, 3, Shape.SHARED),
         [(1, "stop_api", "source", 60), (70, "cut_from_nodes", "source", 60)],

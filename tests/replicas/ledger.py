@@ -320,6 +320,7 @@ class Ledger:
         """Call it after the recovery. Raises Violation."""
         simulation = self._simulation
         retained = [claim for claim in simulation.member.objects(CLAIMS) if is_retained(claim)]
+        self.counts["retained claims"] = len(retained)
         kept = {number for claim in retained if claim["spec"].get("volumeName") for number in simulation.files(claim)}
         for name in self._hosts if simulation.network.restores else self.deleted_nodes:
             kept.update(*(directory.files for directory in self._hosts[name].disk.directories.values()))

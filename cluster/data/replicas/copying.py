@@ -13,7 +13,7 @@ from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import Record
 from cluster.clock import monotonic, utc_now
 from cluster.data.copies.copiers.instant import InstantCopier
-from cluster.data.copies.instant.copies import Listing, Unavailable
+from cluster.data.copies.instant.copies import Copy, Listing, Unavailable
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.copies.passes import Turn, stretched, until_next_pass
 from cluster.data.copies.updates import has_same_files, resumable, retry_seconds, send_new_copy
@@ -208,9 +208,8 @@ class Copying:
         excluded = {record.node, *(term.node for term in record.terms)}
         nodes = [node for node in (record.others if is_closed else work.ready_nodes()) if node not in excluded]
         found = [node for node, has in zip(nodes, await for_each(nodes, has_newer_files), strict=True) if has]
-        if not found and role is Role.REPLICA:  # the node with the files may be lost
-            times = await for_each([record.node, *nodes], lambda node: self._copy_time(volume, node))
-            found = [nodes[times.index(max(times)) - 1]] if max(times) > times[0] > 0 else []
+        if not found and not is_closed:  # the node with the files may be lost
+            found = await self._with_newest_copy(volume, nodes, has_own_copy=role is Role.REPLICA)
         if len(found) == 1:
             await work.records.change_each(
                 {volume: record}, lambda old: replace(handed_over(old, found[0]), replica="")
@@ -220,15 +219,31 @@ class Copying:
             work.progress[volume].errors[FILES] = why = f"node {record.node} lacks the files of volume {volume}"
             raise BackupError(why)
 
-    async def _copy_time(self, volume: str, node: str) -> float:
-        """Return the time of the node's last copy, or 0 if it has none or does not respond."""
+    async def _with_newest_copy(self, volume: str, nodes: list[str], *, has_own_copy: bool) -> list[str]:
+        """
+        Return the node whose copy was made after the snapshot that etcd was restored from, if there is one.
+
+        A node without a directory may only lack its disk, so a copy that it has sent itself proves nothing.
+        """
+        source, known = self._records[volume].node, self._work.progress[volume].complete_until
+        own, *others = await for_each([source, *nodes], lambda node: self._last_copy(volume, node))
+        if not (copies := {node: copy for node, copy in zip(nodes, others, strict=True) if copy}):
+            return []
+        newest = max(copies, key=lambda node: copies[node].time)
+        if has_own_copy:
+            known = own.time if own else None
+        elif copies[newest].name.startswith(prefix_for(source, newest)):
+            return []
+        return [newest] if known and copies[newest].time > known else []
+
+    async def _last_copy(self, volume: str, node: str) -> Copy | None:
+        """Return the node's last copy, or None if it has none or does not respond."""
         with contextlib.suppress(BackupError, ApiError, TimeoutError):
             async with asyncio.timeout(INTERVAL):
                 copies = await self._work.copies(node).complete([volume])
-                return max(
-                    (copy.time.timestamp() for copy in copies if copy.name.startswith(REPLICA_PREFIX)), default=0
-                )
-        return 0
+                sent = (copy for copy in copies if copy.name.startswith(REPLICA_PREFIX))
+                return max(sent, key=lambda copy: copy.time, default=None)
+        return None
 
     async def _is_behind_replica(self, volume: str, listing: Listing) -> bool:
         """A node that was removed after a promotion can join again with its old files, which no record mentions."""
