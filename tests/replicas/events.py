@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 
-from cluster.api.resources import CONFIG_MAPS, NODES, PODS
+from cluster.api.resources import CONFIG_MAPS, NODES, PODS, REPLICA_SETS
 from cluster.api.storage import replicas
 from cluster.api.storage.replicas import GIVE_UP_NODE, WAIVE, Reason, survival_of
 from cluster.clock import monotonic, unix_time
@@ -335,6 +335,7 @@ class Events:
     async def roll_out(self, node: str, _seconds: float) -> None:
         await self._node(node)
         self._ledger.restart_pods()
+        self._ledger.old_replica_sets |= {each["metadata"]["uid"] for each in self._member.objects(REPLICA_SETS)}
         self._simulation.change_templates(subdomain=f"at-{int(monotonic())}")
 
     @event(1)

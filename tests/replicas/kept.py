@@ -114,6 +114,11 @@ SLOW = {
         [(25, "drain_and_cut_power", "source", 200), (194, "cut_power", "source", 200), (1, "restore_etcd")],
         {"promotions": 0, "retained claims": 2},
     ),
+    "a restored record finds files on a node that was given up, and on the node that used them last": (
+        World(3, 3),
+        [(9, "drain", "source", 110), (8, "cut_power", "source", 40), (38, "restore_etcd")],
+        {"promotions": 1, "own copies": 0, "retained claims": 1},
+    ),
     "a lease outlasts an outage of the API and a cut from the witness": (
         World(4, 3, Shape.SHARED),
         [(1, "stop_api", "source", 60), (70, "cut_from_nodes", "source", 60)],

@@ -15,7 +15,7 @@ from cluster.controller_manager.workloads.stand_ins import STANDS_IN_FOR
 from cluster.data.applications.changes.claims import VOLUMES
 from cluster.data.applications.contents import is_retained
 from cluster.data.kinds import CLAIMS
-from cluster.machinery.objects import Key, annotations_of, is_being_deleted, name_of
+from cluster.machinery.objects import Key, annotations_of, controller_of, is_being_deleted, name_of
 from cluster.machinery.timestamps import parse_time
 from tests.fakes.member.store import Change
 from tests.federations.simulated.data_machines import Process
@@ -79,6 +79,8 @@ class Ledger:
         self.deleted_nodes: set[str] = set()
         self.deleted_pods: set[str] = set()
         """The UIDs of those that a person has deleted without their twins."""
+        self.old_replica_sets: set[str] = set()
+        """The UIDs of those that a rollout replaces. It also deletes the Pods that they create meanwhile."""
         self._writes: dict[str, list[Write]] = defaultdict(list)
         self._stated: dict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
         """By volume and node: the time after which writes may be missing, and when that was stated."""
@@ -258,6 +260,7 @@ class Ledger:
     def _compare_with_twins(self, running: list[tuple[Host, Process]]) -> None:
         for host, process, twins in self._running:
             is_excused = monotonic() <= self.excused[host.name] or process.pod["metadata"]["uid"] in self.deleted_pods
+            is_excused |= (controller_of(process.pod) or {}).get("uid") in self.old_replica_sets
             if not (is_excused or process.is_job) and not any(process is each for _, each in running):
                 self._stops += [(monotonic(), host, each) for each in twins]
         self._running = [

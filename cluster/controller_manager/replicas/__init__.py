@@ -9,6 +9,7 @@ Keep a replica of each volume of the class `replicated`. See cluster/decisions/0
     work.py         what the jobs share
     copying.py      keeps a replica current, and hands the volumes over to it
     takeover.py     promotes a replica whose source is silent
+    following.py    finds the node with the files after a restore of etcd
     directories.py  settles the directories on the other nodes, without losing their files
     loss_notes.py   says which writes may be missing
     objects.py      makes the PersistentVolumes, Pods and claims follow the records

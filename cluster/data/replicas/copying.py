@@ -1,7 +1,6 @@
 """Keep the replica of a group current, and hand its volumes over. Every method raises BackupError or ApiError."""
 
 import asyncio
-import contextlib
 import datetime as dt
 import logging
 from collections.abc import Awaitable, Callable
@@ -13,14 +12,15 @@ from cluster.api.storage.local_volumes import Role
 from cluster.api.storage.replicas import Record
 from cluster.clock import monotonic, utc_now
 from cluster.data.copies.copiers.instant import InstantCopier
-from cluster.data.copies.instant.copies import Copy, Listing, Unavailable
+from cluster.data.copies.instant.copies import Listing, Unavailable
 from cluster.data.copies.instant.node_copies import REPLICA_PREFIX, NodeCopies
 from cluster.data.copies.passes import Turn, stretched, until_next_pass
 from cluster.data.copies.updates import has_same_files, resumable, retry_seconds, send_new_copy
 from cluster.data.errors import BackupError, Reason
 from cluster.data.replicas.condition import COPY, FILES
 from cluster.data.replicas.decision import handed_over
-from cluster.data.replicas.directories import listing_or_none, settle, unchanged_copy
+from cluster.data.replicas.directories import listing_or_none, settle
+from cluster.data.replicas.following import follow_files
 from cluster.data.replicas.records import ChangedError
 from cluster.data.replicas.work import Work, prefix_for
 from cluster.data.standbys.provision import NODE_WAIT_SECONDS
@@ -187,73 +187,14 @@ class Copying:
             if listing is not None and listing.role is not Role.REPLICA:
                 self._work.progress[volume].errors.pop(FILES, None)
             if listing is None or listing.role is not Role.ACTIVE:
-                await self._follow_files(volume, listing.role if listing else None)
+                await follow_files(self._work, volume, self._records[volume], listing)
+            if listing is None or listing.role is Role.REPLICA:
+                why = f"node {source.node} lacks the files of volume {volume}"
+                self._work.progress[volume].errors[FILES] = why
+                raise BackupError(why)
         if closed := {name: each.token for name, each in listings.items() if each and each.role is Role.CLOSED}:
             self._records = await self._change(lambda record: replace(record, revision=record.revision + 1))
             await for_each(closed, lambda volume: source.open(volume, closed[volume]))
-
-    async def _follow_files(self, volume: str, role: Role | None) -> None:
-        """Correct a record that a restore of etcd has taken back to the time before a switch."""
-        work, record, is_closed = self._work, self._records[volume], role is Role.CLOSED
-
-        async def has_newer_files(node: str) -> bool:
-            with contextlib.suppress(BackupError, ApiError, TimeoutError):  # if it has such files, it keeps them
-                async with asyncio.timeout(INTERVAL):
-                    listing = await (other := work.copies(node)).listing(volume)
-                    is_used = not (is_closed and await unchanged_copy(other, volume, listing.names))
-                    has_files = listing.role is not Role.REPLICA and is_used
-                    return has_files and not (role is None and await self._is_behind_replica(volume, listing))
-            return False
-
-        excluded = {record.node, *(term.node for term in record.terms)}
-        nodes = [node for node in (record.others if is_closed else work.ready_nodes()) if node not in excluded]
-        found = [node for node, has in zip(nodes, await for_each(nodes, has_newer_files), strict=True) if has]
-        if not found and not is_closed:  # the node with the files may be lost
-            found = await self._with_newest_copy(volume, nodes, has_own_copy=role is Role.REPLICA)
-        if len(found) == 1:
-            await work.records.change_each(
-                {volume: record}, lambda old: replace(handed_over(old, found[0]), replica="")
-            )
-            raise ChangedError
-        if not is_closed:
-            work.progress[volume].errors[FILES] = why = f"node {record.node} lacks the files of volume {volume}"
-            raise BackupError(why)
-
-    async def _with_newest_copy(self, volume: str, nodes: list[str], *, has_own_copy: bool) -> list[str]:
-        """
-        Return the node whose copy was made after the snapshot that etcd was restored from, if there is one.
-
-        A node without a directory may only lack its disk, so a copy that it has sent itself proves nothing.
-        """
-        source, known = self._records[volume].node, self._work.progress[volume].complete_until
-        own, *others = await for_each([source, *nodes], lambda node: self._last_copy(volume, node))
-        if not (copies := {node: copy for node, copy in zip(nodes, others, strict=True) if copy}):
-            return []
-        newest = max(copies, key=lambda node: copies[node].time)
-        if has_own_copy:
-            known = own.time if own else None
-        elif copies[newest].name.startswith(prefix_for(source, newest)):
-            return []
-        return [newest] if known and copies[newest].time > known else []
-
-    async def _last_copy(self, volume: str, node: str) -> Copy | None:
-        """Return the node's last copy, or None if it has none or does not respond."""
-        with contextlib.suppress(BackupError, ApiError, TimeoutError):
-            async with asyncio.timeout(INTERVAL):
-                copies = await self._work.copies(node).complete([volume])
-                sent = (copy for copy in copies if copy.name.startswith(REPLICA_PREFIX))
-                return max(sent, key=lambda copy: copy.time, default=None)
-        return None
-
-    async def _is_behind_replica(self, volume: str, listing: Listing) -> bool:
-        """A node that was removed after a promotion can join again with its old files, which no record mentions."""
-        record = self._records[volume]
-        last = max((copy.time for copy in listing.copies if copy.name.startswith(REPLICA_PREFIX)), default=None)
-        if last is None or not record.replica:
-            return False
-        replica, prefix = self._work.copies(record.replica), prefix_for(record.node, record.replica)
-        copies = known.copies if (known := await listing_or_none(replica, volume)) else []
-        return any(copy.time > last for copy in copies if copy.name.startswith(prefix))
 
 
 async def _once_unmounted(request: Callable[[], Awaitable[None]]) -> None:
