@@ -201,6 +201,8 @@ async def test_calls_and_cache_survive_etcd_restart(server: Server) -> None:
     assert things.get("", "a") is not None
     for kill, name in ((False, b"b"), (True, b"c")):
         await server.stop(kill=kill)
+        with pytest.raises(EtcdError):  # until the client has seen its connection close, a write is rightly ambiguous
+            await client.status()
         with pytest.raises(EtcdError) as raised:
             await client.txn([], [put(b"/t/things/lost", value % b"lost")])
         assert not raised.value.ambiguous
