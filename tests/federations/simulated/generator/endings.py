@@ -186,7 +186,7 @@ async def expect_no_problems(world: World) -> None:
     causes = _HOLDS_AFTER_REPAIR | ({"BackupTooOld"} if world.shape.max_age else set())
     causes |= {"NameNotServed"} if world.shape.has_operator else set()  # a simulated member gives it no endpoints
     if world.shape.is_quick and any(part["lastRestore"] for part in world.story.parts.values()):
-        causes.add("ObjectiveMissed")  # a failover that other faults have delayed stays the last measurement
+        causes.add("ObjectiveMissed/recovery")  # a failover that other faults have delayed stays the last measurement
     for namespace, part in world.story.parts.items():
         for kept in part["unmergedWrites"]:
             client = world.clients[kept["cluster"]]

@@ -52,7 +52,11 @@ class Problems:
         self._story.expect(not is_lasting, f"the application is down, and no problem says so. {self._listed.unknown}")
 
     def remaining(self, true_causes: set[str]) -> list[str]:
-        """Return the problems that a repair should have ended, except those with one of these causes or reasons."""
+        """Return the problems that a repair should have ended, except these causes, reasons and `REASON/OCCURRENCE`."""
         lasting = _AFTER_REPAIR | true_causes
-        left = (each for each in self._listed.problems if lasting.isdisjoint((each.reason, each.cause)))
+        left = (
+            each
+            for each in self._listed.problems
+            if lasting.isdisjoint((each.reason, each.cause, f"{each.reason}/{each.occurrence}"))
+        )
         return [*filter(None, [self._listed.unknown]), *(f"{each.reason}: {each.message}" for each in left)]
