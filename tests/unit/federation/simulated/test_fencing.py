@@ -15,6 +15,7 @@ from cluster.shares.turns import Slots
 from federation.api.records.requests import RESTORE_IN
 from federation.api.resources import CLUSTERS, DATA_OPERATIONS, PROPAGATION_POLICIES
 from federation.applications.fencing import bucket_watch
+from federation.applications.fencing.grants import grants_of
 from federation.applications.members.access import PRIORITY_CLASSES
 from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated.data_history import POLICY, SCHEDULE, DataHistory, application, running_application
@@ -132,11 +133,9 @@ async def test_a_canceled_revocation_begins_a_new_term_and_turning_fencing_off_s
 
 @long_run
 async def test_removing_a_node_begins_a_new_term_and_ends_the_lease_of_a_node_that_is_cut_off(tmp_path):
-    async def grant() -> dict:
-        return (await history.stack.api.get(CLUSTERS, "east"))["status"]["applications"][0]
-
     async def has_retired(term: str) -> bool:
-        return (await grant())["term"] != term and term not in (await grant())["retiring"]
+        (grant,) = grants_of(await history.stack.api.get(CLUSTERS, "east")).values()
+        return term not in (grant.term, *grant.retiring)
 
     async with running_application(tmp_path, fencing=True, nodes={"east": 4}) as history:
         east, first = history.sites["east"], await wait_for_fence(history)
