@@ -16,6 +16,7 @@ from cluster.data.copies.instant.copies import InstantCopies, common_base
 from cluster.data.errors import BackupError
 from cluster.machinery.status_errors import ApiError
 from tests.copies.sites import transfer
+from tests.event_loop import LeakCheckingLoop
 from tests.guests.power_cuts import PowerCuts
 from tests.guests.sites import MASTER, WORKER, GuestSite, guest_site
 from tests.machines.conftest import operator as operator
@@ -82,7 +83,7 @@ class Database:
             async with ApiClient(load_kubeconfig(self.site.kubeconfig)) as client:
                 return await action(InstantCopies(client, "primary"), InstantCopies(client, self.namespace))
 
-        return asyncio.run(run())
+        return asyncio.run(run(), loop_factory=LeakCheckingLoop)
 
     def attempt(self, action):
         try:
