@@ -121,6 +121,11 @@ HISTORIES = {
     "a lost volume is restored as advised after a restore of the store": History(
         ["restore_store restore 30", "lose_volume", "wait 10", "repair"], SMALL
     ),
+    "a lost site returns just after the store has gone back to before its failover": History(
+        ["power_loss owner 40", "restore_store restore 38", "repair"],
+        Shape(copy_seconds=10, fencing=True, is_quick=True, schedule="@every 15s", names_cluster=True, nodes=1),
+        seed=1,
+    ),
     "a claim beside an operator is not created empty during a restore": History(
         ["go_back 10 all", "wait 45", "undo_deletion workloads 20", "lose_site"], BESIDE_OPERATOR
     ),
