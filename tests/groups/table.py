@@ -130,7 +130,7 @@ _ONLY_IN_POOL = {
     "simulated-protected-clusters": _simulated(2, "protected_cluster protected_members"),
     "simulated-rotations": _simulated(3, "member_rotation agent_upkeep"),
     "simulated-windows": _simulated(3, "window_controller drains replicated_drains"),
-    "simulated-leases": _simulated(6, "lease_faults fenced_pods"),
+    "simulated-leases": _simulated(7, "lease_faults fenced_pods forgotten_failovers"),
     "simulated-buckets": _simulated(8, "real_buckets"),
     "simulated-move-to-hosts": _simulated(1, "move_to_hosts"),
     "simulated-upgrades": _simulated(5, "released_operations"),

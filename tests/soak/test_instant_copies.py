@@ -330,15 +330,11 @@ async def test_full_disk_leaves_the_last_complete_copy(east, west):
 
     # Something else fills the disk completely.
     await until(lambda: ".btrfs/work/" not in sh("btrfs subvolume list .", west.root), "the replaced files are deleted")
-    sh("btrfs subvolume sync .; head -c 64K /dev/urandom > last; sync -f .", west.root)
-    sh("cat /dev/zero > filler || sync -f .", west.root)
+    sh("btrfs subvolume sync .; sync -f .; cat /dev/zero > filler || sync -f .", west.root)
     sh("rm large; head -c 5M /dev/urandom > small", east.files("data"))
     await east.take(claims, "c")
     with pytest.raises(BackupError, match=r"not enough free storage|No space left"):
         await transfer(east, west, "data", "c", "a")
-    assert described(west, "a", "log") == described(east, "a", "log")
-    # Activation copies no files. But it writes a record, and Btrfs needs a free block for even the smallest file.
-    sh("rm last; sync -f .", west.root)
     await west.activate("log", "a")
     assert described(west, claim="log") == described(east, "a", "log")
     sh("rm filler; sync -f .", west.root)

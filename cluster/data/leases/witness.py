@@ -25,6 +25,7 @@ OVERFLOW = "overflow"
 UNUSED, FULL = b"unused\n", b"full\n"
 LEASE_BYTES = 32
 FIXED_LEASE, REVOKED = b"renewed\n", b"revoked\n"
+_SEALED = b"not revoked: "
 SILENT_MARK = b"silent"
 """Begins the lease object if a node has written it whose Pods run although its cluster may take it for dead."""
 
@@ -40,7 +41,14 @@ def seal_term(term: str) -> str:
 
 
 def new_seal(term: str) -> bytes:
-    return f"not revoked: {term} {secrets.token_hex(16)}\n".encode()
+    return _SEALED + f"{term} {secrets.token_hex(16)}\n".encode()
+
+
+def sealed_term(seal: bytes | None) -> str:
+    """Return the term for which the seal was written, or an empty string if it is missing or revoked."""
+    if seal is None or not seal.startswith(_SEALED):
+        return ""
+    return seal.removeprefix(_SEALED).partition(b" ")[0].decode(errors="replace")
 
 
 def seal_of(stamped: bytes | None) -> str:

@@ -37,12 +37,14 @@ async def follow_files(work: Work, volume: str, record: Record, own: Listing | N
     if not found and role is not Role.CLOSED:  # the node with the files may be lost
         found = await _with_newest_copy(work, volume, record.node, nodes, has_own_copy=role is Role.REPLICA)
     if len(found) == 1:
-        # The earlier users join the record, so that the writes that only they have become retained claims.
-        others = tuple(dict.fromkeys((*record.others, *used)))
-        await work.records.change_each(
-            {volume: record}, lambda old: replace(handed_over(replace(old, others=others), found[0]), replica="")
-        )
+        await work.records.change_each({volume: record}, lambda old: _following(old, found[0], used))
         raise ChangedError
+
+
+def _following(record: Record, node: str, users: Iterable[str]) -> Record:
+    """Give the record the node. The earlier users join it, so that the writes that only they have are retained."""
+    others = tuple(dict.fromkeys((*record.others, *users)))
+    return replace(handed_over(replace(record, others=others), node), replica="")
 
 
 async def _used_files(work: Work, volume: str, record: Record, node: str, own_role: Role | None) -> Listing | None:

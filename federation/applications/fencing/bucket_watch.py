@@ -7,12 +7,14 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from cluster.client.rest import ApiClient
 from cluster.clock import monotonic
 from cluster.data.leases.timers import SHORT
 from cluster.data.repositories.bucket import BucketError
 from federation.applications.fencing.lease_state import LeaseState
 from federation.applications.fencing.term_bucket import TermBucket
 from federation.applications.fencing.withdrawal import Withdrawal
+from federation.membership.ownership.mark import RESTORED, sequence_of, set_sequences
 
 log = logging.getLogger(__name__)
 
@@ -30,9 +32,13 @@ LATE_SECONDS = 2.5
 class BucketWatch:
     """Call `run` in a task. It records its findings in `state`. `must_revoke` says whether to revoke the lease now."""
 
-    def __init__(self, state: LeaseState, bucket: TermBucket, must_revoke: Callable[[Withdrawal], bool]) -> None:
-        self._state, self._bucket, self._must_revoke = state, bucket, must_revoke
+    def __init__(
+        self, client: ApiClient, state: LeaseState, bucket: TermBucket, must_revoke: Callable[[Withdrawal], bool]
+    ) -> None:
+        self._client, self._state, self._bucket, self._must_revoke = client, state, bucket, must_revoke
         self._has_failed = False
+        self._stored_term = state.grant.term if state.grant.seal else ""
+        """The sealed term that the store had at the start, until the bucket has shown whether it has a successor."""
         self._has_work, self._is_urgent = asyncio.Event(), asyncio.Event()
 
     @property
@@ -67,6 +73,22 @@ class BucketWatch:
             if left > 0:
                 self._has_work.set()
 
+    async def _find_forgotten_switch(self) -> bool:
+        """
+        Hold all members if the application has changed sites since the stored term, and return whether it has.
+
+        A new term would then give it a second site, and a revocation would overwrite the evidence. Without its seal,
+        the grant causes no second hold after the recovery. Raises BucketError or ApiError.
+        """
+        state, term = self._state, self._stored_term
+        is_forgotten = bool(term) and term == state.grant.term and await self._bucket.has_successor(term)
+        if is_forgotten:
+            log.warning("the store lacks a failover of %s, so all members wait for `federate recover`", state.schedule)
+            await set_sequences(self._client, lambda _: RESTORED)
+            state.grant = replace(state.grant, seal="")
+        self._stored_term = ""
+        return is_forgotten
+
     # While the lease is granted.
 
     def _is_check_due(self) -> bool:
@@ -95,6 +117,8 @@ class BucketWatch:
         async def is_sealed() -> bool:
             return bool(state.grant.seal) and await self._bucket.seal(term) == state.grant.seal
 
+        if await self._find_forgotten_switch() or sequence_of(state.member.cluster) == RESTORED:
+            return  # the seal may be that of another site, which needs it after a reboot
         if not is_trial and await is_sealed():
             return
         if await self._bucket.is_revoked(term):
@@ -178,6 +202,12 @@ class BucketWatch:
         elif not state.has_left:
             return
         if withdrawal.is_expired:
+            return
+        try:
+            await self._find_forgotten_switch()
+        except BucketError as error:
+            withdrawal.error = str(error)
+            self._record_error_until_trial(withdrawal.error)
             return
         term, revokes = state.grant.term, self._must_revoke(withdrawal)
         await self._bucket.revoke_and_read(term, withdrawal, revokes=revokes, is_current=True)

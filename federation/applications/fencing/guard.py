@@ -39,7 +39,7 @@ class ApplicationGuard:
         self._bucket = TermBucket(caches, state.schedule, self._state.grant.region)
         self._loops = (
             Probing(self._state, self._answers, replacement),
-            BucketWatch(self._state, self._bucket, self._must_revoke),
+            BucketWatch(client, self._state, self._bucket, self._must_revoke),
         )
         self._expiry, self._why_no_lease = (0.0, ""), ""
 

@@ -25,6 +25,7 @@ from federation.api.resources import CLUSTERS
 from federation.applications.fencing.application import fence_for
 from federation.applications.fencing.caches import Caches, followers, placed_data_of, schedule_ref
 from federation.applications.fencing.grants import CONFIRMATION, Grant, grants_of, reports_of
+from federation.applications.fencing.resumption import Resumption
 from federation.applications.fencing.survey import FenceSurvey
 from federation.membership.health import LEAVING
 from federation.membership.ownership.mark import is_released
@@ -51,6 +52,7 @@ class MemberLink:
         self._blocked = blocked
         self._has_data, self._has_fences, self._needs_survey = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._survey, self._described = FenceSurvey(name, member, caches), -DESCRIBE_SECONDS
+        self._resumption = Resumption(member)
         self._written: Object | None = None
         """The ConfigMap that the last round has stored. It saves the next one a read, unless that finds a conflict."""
         self._received: dict[str, float] = {}
@@ -68,6 +70,7 @@ class MemberLink:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(self._confirm, self._has_fences))
             tasks.create_task(self._repeat(self._report_fences, self._needs_survey, SURVEY_TIMEOUT))
+            tasks.create_task(self._repeat(self._resumption.check, self._resumption.is_due))
             tasks.create_task(self._repeat(self._relay, self._has_data))
 
     async def _repeat(
@@ -138,7 +141,8 @@ class MemberLink:
         if not terms:
             return None
         is_new = self._survey.is_signing or any(0 < fence.renewals < QUICK_RENEWALS for fence in after.values())
-        return min(timers_of(term).renewal for term in terms) / (QUICK_RENEWALS if is_new else 1)
+        is_quick = is_new or self._resumption.is_waiting
+        return min(timers_of(term).renewal for term in terms) / (QUICK_RENEWALS if is_quick else 1)
 
     async def _record_and_read_grants(self, *, is_recorded: bool) -> Object:
         """Return the Cluster. `is_recorded` writes to it, so that a withdrawal shows when a confirmation began."""
@@ -155,6 +159,10 @@ class MemberLink:
         schedule = self._caches.template(schedule_ref(grant.key))
         if grant.withdrawn or schedule is None:
             return replace(old, pauses=old.pauses + 1) if old and grant.only_nodes else old
+        if old is None:
+            self._resumption.begin(grant.key)
+        elif not self._resumption.allows(replace(old, term=grant.term, region=grant.region)):
+            return old
         if old is not None and (old.term, old.region) == (grant.term, grant.region) and not is_described:
             new = replace(old, challenge="")
         else:

@@ -19,6 +19,7 @@ from cluster.data.leases.witness import (
     renewals_in,
     seal_of,
     seal_term,
+    sealed_term,
     term_objects,
 )
 from cluster.data.repositories import bucket
@@ -26,7 +27,7 @@ from cluster.data.repositories.bucket import BucketError
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
 from federation.applications.fencing.caches import Caches, schedule_ref
-from federation.applications.fencing.grants import term_prefix
+from federation.applications.fencing.grants import SERIAL_DIGITS, term_prefix
 from federation.applications.fencing.withdrawal import Withdrawal
 
 log = logging.getLogger(__name__)
@@ -43,6 +44,13 @@ class TermBucket:
         """Read the revocation, and learn the region. Raises BucketError."""
         self.region = (await trial.with_region(self._objects(term, ""))).region
         return await self._request(term, "GET", REVOCATION) is not None
+
+    async def has_successor(self, term: str) -> bool:
+        """Return whether the term is revoked, and one of another series was sealed after that. Raises BucketError."""
+        if not await self.is_revoked(term):
+            return False
+        sealed = sealed_term(await self._request(seal_term(term), "GET", REVOCATION))
+        return bool(sealed) and sealed[:-SERIAL_DIGITS] != term[:-SERIAL_DIGITS]
 
     async def lease(self, term: str) -> bytes | None:
         """Return what changes with each renewal in the bucket. Raises BucketError."""

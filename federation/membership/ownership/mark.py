@@ -5,14 +5,16 @@ It names the federation, so that a second one notices it. It also holds a copy o
 which grows with the writes to the member. A store that is behind that copy has been restored.
 """
 
+import contextlib
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.data.leases import federation_trust
-from cluster.machinery.objects import Object, condition_of
-from cluster.machinery.status_errors import Forbidden, NotFound
+from cluster.machinery.objects import Object, condition_of, name_of
+from cluster.machinery.status_errors import Conflict, Forbidden, NotFound
 from cluster.machinery.timestamps import parse_time
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
@@ -124,3 +126,14 @@ async def set_sequence(federation: ApiClient, cluster: Object, sequence: int) ->
     metadata = cluster["metadata"]
     change = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "status": {"syncSequence": sequence}}
     return await federation.patch(CLUSTERS, metadata["name"], change, subresource="status")
+
+
+async def set_sequences(federation: ApiClient, change: Callable[[int], int]) -> None:
+    """Change the sequence of every Cluster. Raises ApiError."""
+    pending = [name_of(cluster) for cluster in (await federation.list(CLUSTERS))["items"]]
+    while pending:
+        with contextlib.suppress(Conflict):
+            with contextlib.suppress(NotFound):
+                cluster = await federation.get(CLUSTERS, pending[-1])
+                await set_sequence(federation, cluster, change(sequence_of(cluster)))
+            pending.pop()

@@ -328,7 +328,9 @@ class Store:
             raise HasFiles(f"volume {volume} already has files")
         with self.working() as work:
             writable_copy(self.copy_files(volume, name), work / FILES)
-            _write(work, self.record(volume, name))
+            # A link needs no free block. Records are replaced, and never changed in place.
+            (work / _RECORD).hardlink_to(self.copy_files(volume, name).with_name(_RECORD))
+            sync_path(work)
             with self._lock:
                 subvolumes.exchange(work, files.parent)
         self.make_expendable(volume, name, 0)
