@@ -6,6 +6,7 @@ The bucket is MinIO with the rules of all providers.
 
 import json
 import os
+import shutil
 import signal
 import time
 from collections.abc import Iterator
@@ -187,25 +188,37 @@ def test_a_slow_reboot_by_os_update_causes_no_failover(guestbook: Guestbook, wri
 def test_a_site_that_is_cut_off_stops_before_the_standby_starts_and_keeps_its_writes(
     guestbook: Guestbook, writes: list[Write]
 ) -> None:
+    """The federation's disk also goes back to before the failover."""
     east, west = guestbook.east, guestbook.west
+    store = guestbook.federation.kubeconfig.with_name("data")
     guestbook.wait_for_new_backup()
     wait_until(lambda: "suspendUntil" not in str(guestbook.member(east).get("remedies")), "the maintenance has ended")
 
+    guestbook.terminal.run("federate stop prod")
+    earlier = store.copy(store.with_name("earlier"), preserve_metadata=True)
     east.shell("systemctl stop kube-apiserver")
     with blocked(east.address):
         began = time.time()
+        guestbook.terminal.run("federate init prod")
         wait_until(lambda: writes[-1].address == west.address, "the standby accepts writes")
     last = [write for write in writes if write.address == east.address][-1]
     first = next(write for write in writes if write.address == west.address)
     print(f"east accepted writes for {last.acknowledged - began:.0f} s, west after {first.acknowledged - began:.0f} s")
     assert last.sent > began, "the client still reached the site"
     assert last.acknowledged < parse_time(west.database()["state"]["running"]["startedAt"]).timestamp()
+    restored = guestbook.data()["restored"]
 
     guestbook.terminal.run("federate stop prod")  # so that nothing but the revocation keeps the old copy from starting
     guestbook.terminal.run("provision machines kill east east-1; provision machines start east east-1")
     waiting = ("get", "pod/db-0", IN_NAMESPACE, "-ojsonpath={.status.containerStatuses[0].state.waiting.reason}")
     wait_until(lambda: east.try_kubectl(*waiting).out == "Fenced", "the returned site does not start its old copy")
+    shutil.rmtree(store)
+    earlier.rename(store)
     guestbook.terminal.run("federate init prod")
+    outlast_the_lease(writes, "the store went back")
+    assert east.try_kubectl(*waiting).out == "Fenced"
+    assert "federate recover" in guestbook.status()
+    print(guestbook.terminal.run("federate recover --adopt"))
     fences = ("get", "configmap/hanse-fences", "--namespace=kube-system")
     wait_until(lambda: "not found" in east.try_kubectl(*fences).err, "the old copy and its fence are deleted")
 
@@ -215,7 +228,6 @@ def test_a_site_that_is_cut_off_stops_before_the_standby_starts_and_keeps_its_wr
     lost = [write for write in acknowledged if write.name not in names]
     assert lost
     assert {write.address for write in lost} == {east.address}
-    restored = guestbook.data()["restored"]
     print(f"{len(lost)} of {len(acknowledged)} writes are only in east; {restored}\n{guestbook.status()}")
     assert parse_time(restored["backupTime"]).timestamp() <= lost[0].acknowledged
 
