@@ -19,6 +19,7 @@ from cluster.machinery.objects import Key
 log = logging.getLogger(__name__)
 
 QUICK_SECONDS = 3.0
+"""How long confirmations are more frequent after a check was requested."""
 
 
 class Resumption:
@@ -39,7 +40,7 @@ class Resumption:
         return monotonic() < self._asked + QUICK_SECONDS
 
     def begin(self, key: Key) -> None:
-        """Allow a lease for which the member has no fence yet."""
+        """Allow confirmations without a check, for the duration of one lease from now."""
         self._allowed[key] = monotonic()
 
     def allows(self, fence: Fence) -> bool:
@@ -53,7 +54,7 @@ class Resumption:
         return False
 
     async def check(self) -> None:
-        """Look for the revocations, all at once, so that a bucket that hangs costs one timeout. Raises ApiError."""
+        """Read the revocations concurrently, so that the timeouts of the requests overlap. Raises ApiError."""
         doubted, self._doubted = self._doubted, {}
         await asyncio.gather(*map(self._check, doubted.values()))
 
