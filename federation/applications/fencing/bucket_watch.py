@@ -110,15 +110,15 @@ class BucketWatch:
     async def _seal_and_try(self, term: str, *, is_trial: bool) -> None:
         """Write a seal unless it is intact, and begin a new term after a canceled failover or an overflow."""
         state, checks = self._state, self._state.checks
+        # After a restore, the seal may be that of another site, which needs it after a reboot.
+        is_restored = await self._find_forgotten_switch() or sequence_of(state.member.cluster) == RESTORED
 
         def is_current() -> bool:
-            return state.withdrawal is None and term == state.grant.term
+            return not is_restored and state.withdrawal is None and term == state.grant.term
 
         async def is_sealed() -> bool:
             return bool(state.grant.seal) and await self._bucket.seal(term) == state.grant.seal
 
-        if await self._find_forgotten_switch() or sequence_of(state.member.cluster) == RESTORED:
-            return  # the seal may be that of another site, which needs it after a reboot
         if not is_trial and await is_sealed():
             return
         if await self._bucket.is_revoked(term):

@@ -111,6 +111,11 @@ def term_prefix(schedule: Object) -> str:
     return f"{name_of(schedule)[:63]}-{digest[:6]}-"
 
 
+def series_of(term: str) -> str:
+    """Return what the term shares with those that replace it in the same cluster."""
+    return term[:-SERIAL_DIGITS]
+
+
 def with_nodes(fence: Fence, nodes: Sequence[Object]) -> Fence:
     """Record which nodes the cluster has had during the term."""
     return replace(fence, nodes=tuple(sorted({*fence.nodes, *map(_short_uid, nodes)})))
@@ -126,7 +131,7 @@ def report_on(fence: Fence, nodes: Sequence[Object], pods: Iterable[Object]) -> 
     for node in sorted(nodes, key=name_of):
         name, terms = name_of(node), enforced_by(node)
         if not is_ready(node):
-            if name in hosts and not any(term[:-SERIAL_DIGITS] == fence.term[:-SERIAL_DIGITS] for term in terms):
+            if name in hosts and series_of(fence.term) not in map(series_of, terms):
                 problems.append(f"node {name} has one of the Pods, and has not been ready since the fence was set")
             elif name in hosts and not is_guarded(node):
                 problems.append(f"node {name} has one of the Pods and is not ready, and its lease guard did not run")

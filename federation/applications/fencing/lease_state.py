@@ -19,6 +19,7 @@ from federation.applications.fencing.grants import (
     FenceReport,
     Grant,
     from_stored,
+    series_of,
     term_prefix,
 )
 from federation.applications.fencing.silent_nodes import SilentNodes
@@ -158,7 +159,7 @@ class LeaseState:
     def replace_term(self) -> None:
         """Begin the next term of the same series."""
         self._is_series_enforced = self.report.guarded and not self.report.problem
-        term = self.grant.term[:-SERIAL_DIGITS] + secrets.token_hex(SERIAL_DIGITS // 2)
+        term = series_of(self.grant.term) + secrets.token_hex(SERIAL_DIGITS // 2)
         self._begin_term(term, retiring=(*self.grant.retiring, self.grant.term))
 
     def _begin_term(self, term: str, retiring: tuple[str, ...]) -> None:

@@ -19,6 +19,7 @@ from cluster.clock import monotonic, utc_now
 from cluster.data.leases import fences, maintenance
 from cluster.data.leases.fences import Fence, config_map_with, fences_in
 from cluster.data.leases.timers import SHORT, timers_of
+from cluster.data.repositories import bucket
 from cluster.machinery.objects import Key, Object, annotations_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.api.resources import CLUSTERS
@@ -34,6 +35,8 @@ log = logging.getLogger(__name__)
 
 ROUND_SECONDS, SURVEY_TIMEOUT = 10.0, 120.0
 """The timeouts of one round, and of one survey."""
+CHECK_TIMEOUT = ROUND_SECONDS + 2 * bucket.TIMEOUT
+"""Outlasts both requests of a check, so that a bucket which does not answer counts as one that is down."""
 RETRY_SECONDS = 1.0
 QUICK_RENEWALS = 3
 """The first renewals of a fence come this much faster, because no Pod starts before the third."""
@@ -70,7 +73,7 @@ class MemberLink:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(self._confirm, self._has_fences))
             tasks.create_task(self._repeat(self._report_fences, self._needs_survey, SURVEY_TIMEOUT))
-            tasks.create_task(self._repeat(self._resumption.check, self._resumption.is_due))
+            tasks.create_task(self._repeat(self._resumption.check, self._resumption.is_due, CHECK_TIMEOUT))
             tasks.create_task(self._repeat(self._relay, self._has_data))
 
     async def _repeat(
@@ -126,6 +129,7 @@ class MemberLink:
         if is_described := monotonic() >= self._described + DESCRIBE_SECONDS:
             self._described = monotonic()
         self._survey.begin_round(grants)
+        self._resumption.keep_only(grants)
         for key in () if is_released(cluster, utc_now()) else before.keys() | grants.keys():
             if fence := self._next_fence(before.get(key), grants.get(key), is_described=is_described):
                 after[key] = fence

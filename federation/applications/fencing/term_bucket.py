@@ -27,10 +27,22 @@ from cluster.data.repositories.bucket import BucketError
 from cluster.machinery.objects import Key
 from federation.api.refs import Ref
 from federation.applications.fencing.caches import Caches, schedule_ref
-from federation.applications.fencing.grants import SERIAL_DIGITS, term_prefix
+from federation.applications.fencing.grants import series_of, term_prefix
 from federation.applications.fencing.withdrawal import Withdrawal
 
 log = logging.getLogger(__name__)
+
+
+async def has_successor(objects: TermObjects) -> bool:
+    """
+    Return whether the application has changed sites since the term: it is revoked, and one of another series is sealed.
+
+    Either fact alone has harmless causes, such as a canceled failover or a late write. Raises BucketError.
+    """
+    sealed = sealed_term(await trial.request(objects.of_seal, "GET", REVOCATION))
+    if not sealed or series_of(sealed) == series_of(objects.term):
+        return False
+    return await trial.request(objects, "GET", REVOCATION) is not None
 
 
 class TermBucket:
@@ -42,15 +54,16 @@ class TermBucket:
 
     async def is_revoked(self, term: str) -> bool:
         """Read the revocation, and learn the region. Raises BucketError."""
-        self.region = (await trial.with_region(self._objects(term, ""))).region
-        return await self._request(term, "GET", REVOCATION) is not None
+        return await trial.request(await self._learn_region(term), "GET", REVOCATION) is not None
 
     async def has_successor(self, term: str) -> bool:
-        """Return whether the term is revoked, and one of another series was sealed after that. Raises BucketError."""
-        if not await self.is_revoked(term):
-            return False
-        sealed = sealed_term(await self._request(seal_term(term), "GET", REVOCATION))
-        return bool(sealed) and sealed[:-SERIAL_DIGITS] != term[:-SERIAL_DIGITS]
+        """Return whether the application has changed sites since the term, and learn the region. Raises BucketError."""
+        return await has_successor(await self._learn_region(term))
+
+    async def _learn_region(self, term: str) -> TermObjects:
+        objects = await trial.with_region(self._objects(term, ""))
+        self.region = objects.region
+        return objects
 
     async def lease(self, term: str) -> bytes | None:
         """Return what changes with each renewal in the bucket. Raises BucketError."""

@@ -3,7 +3,7 @@
 import asyncio
 
 from federation.api.resources import CLUSTERS
-from federation.membership.ownership.mark import RESTORED, sequence_of
+from federation.membership.ownership.mark import RESTORED, sequence_of, set_sequences
 from federation.recovery.run import adopt
 from federation.recovery.survey import survey
 from tests.federations.simulated import data_applications as manifests
@@ -80,3 +80,14 @@ async def test_all_members_are_held_although_neither_site_can_be_reached(app, be
 
     await app.keeps_running(app.west, 180)
     assert all(await held(app))
+
+
+@scenario(fencing=True, is_checked=False, pulls=False)
+async def test_the_bucket_is_still_checked_while_the_members_are_held(app, before):
+    await set_sequences(app.api, lambda _: RESTORED)
+    await asyncio.sleep(15)
+
+    app.history.bucket.is_down = True
+    await app.until(lambda now: "the federation cannot use the bucket" in str(now), 40)
+    app.history.bucket.is_down = False
+    await app.until(lambda now: "the federation cannot use the bucket" not in str(now), 40)
