@@ -273,6 +273,8 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     deletion = await find_deletion(api, NAMESPACE)
     world.tell(f"$ federate retained restore {NAMESPACE}: {deletion.what}")
     world.commands.append(command := asyncio.create_task(_restore(world, deletion, owner)))
+    ended_in: list[Site] = []  # a turn that has waited for the application may move it at once
+    command.add_done_callback(lambda _: ended_in.append(world.owner))
     for _ in range(world.chance.choice((0, 1, 3))):
         await asyncio.sleep(world.chance.uniform(0, 4))
         world.tell("* the federation crashes")
@@ -287,9 +289,9 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     await asyncio.sleep(3)
     story.is_deleted = False
     world.predictions.changes()
-    world.expect(world.owner is owner, f"the deletion was in {owner.name}, and is undone in {story.owner}")
+    world.expect(owner in (*ended_in, world.owner), f"the deletion was in {owner.name}, and is undone in {story.owner}")
     world.predictions.check_all_writes("after the deletion is undone")
-    shorter = {name for name, count in before.items() if len(owner.numbers(name)) < count}
+    shorter = {name for name, count in before.items() if len(world.owner.numbers(name)) < count}
     world.expect(shorter <= world.predictions.given_up, f"these claims have not come back: {sorted(shorter)}")
 
 
