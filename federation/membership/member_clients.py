@@ -139,7 +139,8 @@ class MemberClients:
             else:
                 config = member_config(cluster, secret)
         except MemberError:
-            self._retire(name)
+            # Watches keep the client until it has a successor. If it were closed, they would reopen it unnoticed.
+            self._seen.pop(name, None)
             raise
         if known is None or known.config != config:
             self._retire(name)
@@ -156,7 +157,7 @@ class MemberClients:
 
     def in_use(self, names: Collection[str]) -> list[ApiClient]:
         """Return the current clients of these members."""
-        return [member.client for name, member in self._known.items() if name in names]
+        return [member.client for name, member in self._known.items() if name in names and name in self._seen]
 
     async def close_unused(self, names: Collection[str]) -> None:
         """

@@ -2,6 +2,7 @@
 
 import base64
 import json
+from unittest import mock
 
 import pytest
 
@@ -73,7 +74,18 @@ async def test_a_client_is_kept_until_its_credentials_change() -> None:
     second = clients.member(cluster(), secret("3", token="b"))
     assert second is not first
     assert second.config.token == "b"
-    with pytest.raises(MemberError):
-        clients.member(cluster(), None)
-    assert clients.member(cluster(), secret("3", token="b")) is not second
     await clients.close()
+
+
+async def test_a_client_stays_open_for_its_watches_while_the_secret_is_missing() -> None:
+    clients = MemberClients("test")
+    first = clients.member(cluster(), secret(token="a"))
+    with mock.patch.object(first.client, "close", wraps=first.client.close) as close:
+        with pytest.raises(MemberError):
+            clients.member(cluster(), None)
+        await clients.close_unused(["east"])
+        assert (close.await_count, clients.in_use(["east"])) == (0, [])
+
+        assert clients.member(cluster(), secret(token="a")) is first
+        await clients.close()
+        assert close.await_count == 1
