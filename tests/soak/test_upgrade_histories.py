@@ -19,6 +19,10 @@ def test_a_history_holds_all_properties(number):
     run_upgrade_history(number)
 
 
+def test_a_member_that_is_just_returning_to_dns_is_drained_for_the_whole_ttl():
+    run_upgrade_history(1586363)
+
+
 @pytest.mark.parametrize(
     ("safeguard", "violation"), [("_drain", "while clients use it"), ("_roll_back", "in spite of the failure")]
 )

@@ -137,8 +137,9 @@ class MemberUpgrade:
         self._report("drain its traffic")
         remedy = self._store_remedy()
         self._wait("was not drained", MemberState.why_not_drained)
-        if self._record.served:
-            time.sleep(self._state().longest_ttl + self._pace.drain)
+        # Resolvers may have its address even if it was in no record when the upgrade began.
+        if (state := self._state()).record_sets:
+            time.sleep(state.longest_ttl + self._pace.drain)
         return str(remedy["metadata"]["creationTimestamp"])
 
     def _upgrade(self, began: str) -> None:
