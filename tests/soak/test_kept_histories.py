@@ -135,7 +135,7 @@ HISTORIES = {
     "the last backup has the claim of a StatefulSet next to an operator": History(
         ["wait 5", "switch_over", "repair"], replace(BESIDE_OPERATOR, web="", files="")
     ),
-    "a turn moves the application as soon as its deletion is undone": History(
+    "maintenance moves the application as soon as its deletion is undone": History(
         ["windows", "undo_deletion workloads 70", "wait 63", "repair"],
         replace(SMALL, has_probes=True, copy_seconds=10, fencing=True, is_quick=True),
         seed=1641806,

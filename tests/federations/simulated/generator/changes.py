@@ -273,7 +273,7 @@ async def undo_deletion(world: World, what: str, seconds: str) -> None:
     deletion = await find_deletion(api, NAMESPACE)
     world.tell(f"$ federate retained restore {NAMESPACE}: {deletion.what}")
     world.commands.append(command := asyncio.create_task(_restore(world, deletion, owner)))
-    ended_in: list[Site] = []  # a turn that has waited for the application may move it at once
+    ended_in: list[Site] = []  # pending maintenance can move the application right after the restore
     command.add_done_callback(lambda _: ended_in.append(world.owner))
     for _ in range(world.chance.choice((0, 1, 3))):
         await asyncio.sleep(world.chance.uniform(0, 4))
