@@ -125,6 +125,11 @@ def from_spec(spec: Object) -> tuple[RecordSet, ...]:
     )
 
 
+def longest_ttl(record_sets: Iterable[Object]) -> int:
+    """Return the seconds for which resolvers can still use an address that these DNSRecordSets no longer have."""
+    return max((record["ttl"] for each in record_sets for record in each["spec"].get("records") or ()), default=0)
+
+
 def _target(raw: Object) -> Target:
     networks, places = (tuple(raw.get(key) or ()) for key in ("networks", "places"))
     return Target(raw["value"], raw.get("cluster") or "", raw.get("weight"), networks, places)

@@ -13,9 +13,10 @@ from cluster.machinery.objects import name_of
 from cluster.notifications import receivers
 from cluster.process.environment import collect_garbage_rarely
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.api.resources import CLUSTER_REMEDIES
+from federation.api.resources import CLUSTER_REMEDIES, DNS_RECORD_SETS
 from federation.applications.command.options import Options
 from federation.applications.operations.moves import steps
+from federation.dns.recordsets import RecordSet, Target, to_spec
 from federation.membership.leave import leave
 from federation.membership.remedies import is_announced, is_drained
 from federation.membership.turns import Phase, turn_of
@@ -145,6 +146,18 @@ async def test_an_application_that_accepts_the_reboot_stays_and_a_lost_host_dela
         window.close()
         await app.until(lambda _: app.writers() == ["east"] and not turn_of(east(app)))
         assert await app.results() == []
+
+
+@protected_scenario(*DATABASE, drills=False, recovery_seconds=120)
+async def test_a_window_waits_until_resolvers_have_forgotten_the_member(app, before):
+    record = RecordSet("www.example.com", "A", 200, (Target("192.0.2.1", "west"),))
+    await app.api.create(
+        DNS_RECORD_SETS, {"metadata": {"name": "www", "namespace": NAMESPACE}, "spec": to_spec([record])}
+    )
+    (window := Window(app.east)).open(100)
+    await app.until(lambda _: "clients are leaving east" in window.refusal)
+    assert not await window.is_granted(220)
+    assert await window.is_granted(20)
 
 
 @protected_scenario(manifests.quorum(NAME), nodes=3, drills=False)

@@ -18,7 +18,7 @@ from cluster.machinery.status_errors import Conflict, NotFound
 from cluster.maintenance.permission import STOPPED, request_in
 from federation.api.records.move_request import ROLLBACK
 from federation.api.records.operation import Operation, Result, operation_of
-from federation.api.resources import CLUSTERS, DATA_OPERATIONS
+from federation.api.resources import CLUSTERS, DATA_OPERATIONS, DNS_RECORD_SETS
 from federation.applications.inventory.source import needed_nodes
 from federation.applications.members.access import FAILURES, READ_TIMEOUT, Members, describe_failure
 from federation.applications.state.data import ApplicationData
@@ -26,6 +26,7 @@ from federation.controller_manager.maintenance.applications import Application
 from federation.controller_manager.maintenance.decisions import Facts, must_cancel, next_step
 from federation.controller_manager.maintenance.old_claims import has_moved_all_writes, replace_old_claims
 from federation.controller_manager.maintenance.windows import answer_window, read_window
+from federation.dns.recordsets import longest_ttl
 from federation.membership.health import LEAVING, READY
 from federation.membership.ownership.mark import is_released
 from federation.membership.remedies import requested_turns
@@ -108,6 +109,7 @@ class MaintenanceController:
                 applications=applications,
                 operations=await self._operations(cluster, before) if before else (),
                 announcement=request.announcement if request else None,
+                ttl=await self._ttl(before),
             )
             turn, move = next_step(before, facts)
             turn = turn and replace(turn, message=turn.message[:_MAX_MESSAGE], failure=turn.failure[:_MAX_MESSAGE])
@@ -125,6 +127,12 @@ class MaintenanceController:
         if before and before.is_moving and facts.operations and facts.operations[-1].status.result == Result.SUCCEEDED:
             await self._tidy_source(facts.operations[-1], applications.values())
         return turn
+
+    async def _ttl(self, turn: Turn | None) -> int:
+        """Return the longest TTL, or 0 in the phases that do not wait for clients."""
+        if turn is None or turn.phase not in (Phase.LEAVING, Phase.GRANTED):
+            return 0
+        return longest_ttl((await self._client.list(DNS_RECORD_SETS))["items"])
 
     async def _tidy_source(self, operation: Operation, applications: Iterable[Application]) -> None:
         """It is not repeated after an error, which only keeps one more copy."""

@@ -17,7 +17,7 @@ from federation.membership.remedies import is_announced
 from federation.membership.turns import WINDOW, Phase, Resident, Turn, turn_of
 
 DRAIN_SECONDS = 30
-"""How long clients get to leave a member that was removed from DNS."""
+"""How long clients get to leave a member that was removed from DNS, in addition to the TTL."""
 START_SECONDS = 300
 """How long an application may take to become ready in its standby, as in a Move."""
 ATTEMPTS, RETRY_SECONDS = 3, 60
@@ -39,6 +39,8 @@ class Facts:
     """Those of this turn, oldest first."""
     announcement: Announcement | None = None
     """The drain or the reboot that the member's request announces."""
+    ttl: int = 0
+    """The longest TTL of the federation's DNS records."""
 
 
 class Step(NamedTuple):
@@ -140,7 +142,7 @@ def _why_no_reboot(turn: Turn, facts: Facts) -> str:
     for application in _present(facts):
         if application.key not in staying and application.must_move(turn.downtime_seconds):
             return f"{application.key} has come to {facts.member}, and a reboot would stop it for too long"
-    is_draining = turn.request.startswith(WINDOW) and 0 <= turn.seconds_in_phase(facts.now) < DRAIN_SECONDS
+    is_draining = turn.request.startswith(WINDOW) and 0 <= turn.seconds_in_phase(facts.now) < facts.ttl + DRAIN_SECONDS
     return next(_obstacles(turn, facts), f"clients are leaving {facts.member}" if is_draining else "")
 
 

@@ -371,7 +371,7 @@ class RecordSetPublisher:
         records = tuple(record for state in decided.values() for record in state.records)
         records = self._owners.permitted(key, obj, policies, flattened(records) if settings.is_plain_zone else records)
         kept = probes if records else {} if problems else None
-        records = with_shares(records, limits)
+        records = with_shares(self._zone.with_served_ttls(records) if self._zone else records, limits)
         later = await self._publish(key, old, records, stored, kept)
         await self._owners.report(key, None if kept is None else s.record_sets.get(key))
         if kept is not None and (current := s.record_sets.get(key)):

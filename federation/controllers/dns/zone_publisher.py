@@ -5,7 +5,7 @@ federation.dns.plan computes the changes and federation.dns.providers applies th
 """
 
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key
@@ -69,6 +69,10 @@ class ZonePublisher:
             key, "Refused" if errors else "", message, "; ".join(["the records are published in the zone", *omitted])
         )
         return not failed and not plan.held
+
+    def with_served_ttls(self, records: Iterable[RecordSet]) -> tuple[RecordSet, ...]:
+        """Raise each TTL to the provider's lowest, so that maintenance and upgrades wait long enough for resolvers."""
+        return tuple(each._replace(ttl=self._provider.express({each.type: each})[each.type].ttl) for each in records)
 
     def refused_at(self, names: Collection[str]) -> list[Key]:
         """Return the Services that were denied one of these names, and can retry once it is free."""

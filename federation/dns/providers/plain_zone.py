@@ -84,8 +84,8 @@ class PlainZoneProvider:
         limits = []
         if any(target.weight is not None or target.networks or target.places for target in targets):
             limits.append("ignores weights and client locations")
-        if any(record.ttl < (self._api.min_ttl or 0) for record in group.values()):
-            limits.append(f"raises the TTL to {self._api.min_ttl} s")
+        if (lowest := self._api.min_ttl) and any(record.ttl <= lowest for record in group.values()):
+            limits.append(f"has no TTL below {lowest} s")
         return f"{self._api.title} {' and '.join(limits)} (see `federate dns delegate`)" if limits else ""
 
     async def check(self) -> Sequence[str]:

@@ -25,10 +25,6 @@ class MemberState:
     def name(self) -> str:
         return str(self.cluster["metadata"]["name"])
 
-    @property
-    def longest_ttl(self) -> int:
-        return max((record["ttl"] for record_set in self.record_sets for record in _records(record_set)), default=0)
-
     def served(self) -> list[str]:
         """Return the DNSRecordSets that have the member as a target or as a standby."""
         return [

@@ -21,6 +21,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.waiting import Wait
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTER_REMEDIES, CLUSTERS, DNS_RECORD_SETS, PLACEMENTS
+from federation.dns.recordsets import longest_ttl
 from federation.errors import FederateError, UnreachableError
 from federation.host import control_plane
 from federation.host.home import Home
@@ -138,8 +139,8 @@ class MemberUpgrade:
         remedy = self._store_remedy()
         self._wait("was not drained", MemberState.why_not_drained)
         # Resolvers may have its address even if it was in no record when the upgrade began.
-        if (state := self._state()).record_sets:
-            time.sleep(state.longest_ttl + self._pace.drain)
+        if record_sets := self._state().record_sets:
+            time.sleep(longest_ttl(record_sets) + self._pace.drain)
         return str(remedy["metadata"]["creationTimestamp"])
 
     def _upgrade(self, began: str) -> None:

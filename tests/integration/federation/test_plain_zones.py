@@ -19,7 +19,7 @@ from federation.dns.edits import plain_record
 from federation.dns.plan import Desired, plan_changes
 from federation.dns.providers.choose import ProviderOptions, provider_of
 from federation.dns.providers.provider import ProviderError
-from federation.dns.recordsets import by_name, canonical_value
+from federation.dns.recordsets import by_name, canonical_value, longest_ttl
 from tests.fakes.dns_providers import SIMULATIONS, TOKEN, ZONE
 from tests.federations.names import Names, address, fake_members, make_application
 from tests.federations.world import world
@@ -240,6 +240,8 @@ async def test_controller_manager_fails_over_without_cnames_and_publishes_challe
         await names.place("m0", "eu")
         await make_application(federation, 2)
         await until_equal(lambda: (zone.values(regional), zone.values(f"web.shop.fed.svc.{ZONE}")), ([A], [A, B]))
+        record_sets = (await federation.api.list(DNS_RECORD_SETS))["items"]
+        assert longest_ttl(record_sets) == (5 if zone.options.kind == "webhook" else 60)
         zone.states.clear()
         names.endpoints("m0", ready=False)
         await until_equal(lambda: zone.values(regional), [B])
