@@ -1,6 +1,7 @@
 """A cloud that keeps its resources in memory."""
 
 import itertools
+import threading
 from collections.abc import Mapping
 
 from inventory.sources.cloud import MADE, CloudSettings
@@ -22,6 +23,7 @@ class MemoryCloud:
         self.things: list[tuple[str, ExistingResource]] = []
         self._tokens: dict[str, ExistingResource] = {}
         self._ids = itertools.count(1)
+        self._lock = threading.Lock()  # resources are created and removed in threads
 
     def observe(self) -> dict[str, ExistingResource]:
         return dict(self.things)
@@ -33,7 +35,8 @@ class MemoryCloud:
         if thing.kind == "role-of":  # the association has the machine's ID
             resource = existing[f"machine/{thing.name.partition('/')[2]}"]
         self._tokens[token] = resource
-        self.things.append((thing.name, resource))
+        with self._lock:
+            self.things.append((thing.name, resource))
         return resource
 
     def remove(self, name: str, existing: Mapping[str, ExistingResource]) -> None:
@@ -41,7 +44,8 @@ class MemoryCloud:
             return
         kind, _, host = name.partition("/")
         ending = {name} | ({f"{prefix}/{host}" for prefix in OF_MACHINES} if kind == "machine" else set())
-        self.things = [(known, resource) for known, resource in self.things if known not in ending]
+        with self._lock:
+            self.things = [(known, resource) for known, resource in self.things if known not in ending]
 
     def leftovers(self, existing: Mapping[str, ExistingResource]) -> tuple[()]:
         return ()
