@@ -158,6 +158,14 @@ SAFEGUARDS = {
         "has not become ready",
         History(["crowd_standby 3", "lose_site"], Shape(cache="anywhere", cpus=2, nodes=1, schedule=DAILY)),
     ),
+    "further replicas make room for the database": (
+        {"cluster.data.applications.scheduling.crowding._replicas_to_give_up": lambda *_: []},
+        "has not become ready",
+        History(
+            ["crowd_standby 5", "wait 30", "lose_site"],
+            Shape(web="anywhere", files="1Gi", shares_files=True, cpus=2, nodes=1),
+        ),
+    ),
     "a standby must accept the objects": (
         {"federation.applications.standby.admission.ask": mock.AsyncMock(side_effect=lambda *_: [])},
         "has not become ready",

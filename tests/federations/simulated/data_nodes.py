@@ -57,6 +57,12 @@ _PROTECTION = "kubernetes.io/pvc-protection"
 _WATCHED = {kind.plural for kind in (PODS, CLAIMS, VOLUMES, NODES, BUDGETS, INGRESSES, *OWNERS)}
 
 
+def _worst_order(pod: Object) -> tuple[bool, bool]:
+    """Order the Pods of a crowded site: those that wait already, then the front end, as when an operator is slow."""
+    is_new = not (pod.get("status") or {}).get("conditions")
+    return is_new, is_new and labels_of(pod).get("app") != "web"
+
+
 class Nodes(StoreUser):
     """`reconcile` makes one pass of each controller."""
 
@@ -93,7 +99,8 @@ class Nodes(StoreUser):
         address = self._member.behaves.load_balancer
         for ingress in self._member.objects(INGRESSES) if address else ():
             self.change(INGRESSES, ingress, "status", loadBalancer={"ingress": [{"ip": address}]})
-        for pod in self._member.objects(PODS):
+        pods = self._member.objects(PODS)
+        for pod in sorted(pods, key=_worst_order) if self._member.objects(PODS, "others") else pods:
             if not pod["spec"].get("nodeName") and not is_deleted(pod):
                 self._schedule(pod)
 

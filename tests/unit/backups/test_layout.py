@@ -201,6 +201,23 @@ def test_no_pod_is_deleted_in_vain_or_for_good():
     assert in_the_way(TWO, web | {"metadata": web["metadata"] | {"namespace": "other"}}) == []
 
 
+def test_further_replicas_give_way_to_a_pod_that_has_no_replica():
+    def replicas(count, *claims):
+        return [owned(pod(f"web-{number}", *claims, cpu="1", nodeName="a")) for number in range(count)]
+
+    def given_up(stuck, *running):
+        stuck["status"] = {"conditions": [{"reason": "Unschedulable"}]}
+        return len(pods_in_the_way(Site(nodes=[node("a", cpu="4")], pods=[stuck, *running]), "shop", {"db": ["a"]}))
+
+    assert [given_up(pod("db-0", "db", cpu=cpu), *replicas(4, "files")) for cpu in "01234"] == [0, 1, 2, 3, 0]
+    assert given_up(pod("worker-0", "files", cpu="2"), *replicas(4, "files")) == 2
+    assert given_up(pod("cache-0", cpu="1"), *replicas(4)) == 1
+    assert given_up(owned(pod("web-4", cpu="1")), *replicas(4)) == 0
+    assert given_up(owned(pod("report-0", cpu="1"), "Job"), *replicas(4)) == 0
+    members = [owned(pod(f"queue-{number}", f"q{number}", cpu="2", nodeName="a"), "StatefulSet") for number in (0, 1)]
+    assert given_up(pod("db-0", "db", cpu="1"), *members) == 0
+
+
 def test_another_replica_counts_when_a_front_end_must_make_room():
     replica = pod("db-1", "data-1", cpu="3", nodeName="a")
     assert in_the_way(TWO, replica, owned(pod("web-1", cpu="1", nodeName="a")), cpu="1") == ["web-1"]

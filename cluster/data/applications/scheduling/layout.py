@@ -86,6 +86,13 @@ def why_not_all_fit(site: Site, pods: Mapping[str, Sequence[Object]]) -> str:
     return _find(site, pods, {}, {}).obstacle
 
 
+def can_schedule(site: Site, pod: Object, claim_nodes: Mapping[str, Sequence[str]]) -> bool:
+    """Return whether a pending Pod of the site fits a node while all other Pods stay where they are."""
+    pending = [_as_pending(pod, key_of(pod).namespace, 0)]
+    site = replace(site, pods=[each for each in site.pods if each["spec"].get("nodeName") and not is_terminal(each)])
+    return not _Search(_state_of(site, pending), claim_nodes, {}).run(pending).obstacle
+
+
 def _find(
     site: Site,
     pods: Mapping[str, Sequence[Object]],

@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from functools import partial
 
+from cluster.api.resources import PODS
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object
 from federation.applications.status.liveness import LEASE_SECONDS
@@ -109,12 +110,15 @@ class Predictions:
         """
         No failover replaces an application that still serves, so a dead node may leave it with fewer replicas.
 
-        Without the API, the Pods of a node that has returned do not start either.
+        Without the API, the Pods of a node that has returned do not start either. A site that another tenant crowds
+        only has to have room for one replica of a Deployment.
         """
         shape, pods = self._shape, self._shape.pods()
         if not (self._owner.has_api and all(each.has_power for each in self._owner.machines.values())):
             pods = {name: 1 if shape.is_probed else pods[name] for name in shape.needed()}
             pods |= {NAME: 2} if shape.is_quorum else {}
+        if "web" in pods and self._owner.member.objects(PODS, "others"):
+            pods["web"] = 1
         return Counter({name: max(1, count - self._pending[name]) for name, count in pods.items()})
 
     def _present(self, claim: str) -> set[int]:
