@@ -15,7 +15,9 @@ def describe_prospect(place: Place) -> str:
     text = f"continues from {describe_place(place)}{where}"
     if place.source == Kind.SOURCE and not place.earlier:
         return f"{text}, and loses nothing"
-    return f"{text}, and loses {f'the writes after {place.since}' if place.since else 'an unknown number of writes'}"
+    text += f", and loses {f'the writes after {place.since}' if place.since else 'an unknown number of writes'}"
+    older = [f"{name} ({place.earlier[name] or 'no files'})" for name in place.spare if name in place.earlier]
+    return text + (f"; these claims on missing nodes are older: {', '.join(older)}" if older else "")
 
 
 def _describe_promotion(restored: Restored) -> str:

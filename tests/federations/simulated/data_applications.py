@@ -168,6 +168,15 @@ def _replication(name: str) -> tuple[Object, Manifest]:
     return selectors, (OVERRIDE_POLICIES, {"spec": {**selectors, "overrideRules": rules}})
 
 
+def _without_primary(manifest: Manifest) -> Manifest:
+    """Make a database accept no writes unless the override names its site, as the manual's example does."""
+    kind, workload = manifest[0], copy_object(manifest[1])
+    if kind == STATEFUL_SETS:
+        container = workload["spec"]["template"]["spec"]["containers"][0]
+        container["env"] = [*container.get("env", ()), {"name": PRIMARY_SITE, "value": "unknown"}]
+    return kind, workload
+
+
 def with_replicas(manifest: Manifest) -> Manifest:
     return with_instant_copies(manifest, REPLICATED_CLASS)
 
@@ -200,7 +209,10 @@ def protected(
     policy["failover"]["data"] |= data
     if replicated:
         policy["failover"]["data"]["replication"], override = _replication(replicated)
-        workloads = (override, *workloads)
+        workloads = (
+            override,
+            *(_without_primary(each) if name_of(each[1]) == replicated else each for each in workloads),
+        )
     spec = {**SCHEDULE, "schedule": schedule}
     if operated:
         spec["claimTemplates"] = operated

@@ -319,7 +319,9 @@ class Site:
             self._has_quorum |= bool(size_of(process))
             if process.is_frozen or size_of(process):
                 continue
-            if process.primary not in ("", self.name):
+            if process.primary not in ("", self.name, *self.peers):
+                process.is_ready = False
+            elif process.primary not in ("", self.name):
                 self._replicate(process, self.peers[process.primary])
             elif not self.is_idle:
                 self._write(process)

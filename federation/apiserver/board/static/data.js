@@ -54,7 +54,8 @@ function prospect(place, now) {
   const needed = Object.entries(place.earlier ?? {}).filter(([claim]) => !place.spare?.includes(claim));
   const time = [place.time, ...needed.map(([, since]) => since)].filter(Boolean).sort()[0];
   const loss = place.source === "Source" && !earlier.length ? "nothing" : time ? `the writes after ${clock(time)} (${ago(time, now)})` : "an unknown number of writes";
-  return `continues from ${from} in ${place.cluster}, and loses ${loss}`;
+  const older = place.spare?.length ? `; these claims on missing nodes are older: ${place.spare.join(", ")}` : "";
+  return `continues from ${from} in ${place.cluster}, and loses ${loss}${older}`;
 }
 
 /** While an application writes nothing, its cluster has the time until which the standby's copy is current. */

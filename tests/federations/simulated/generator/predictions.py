@@ -1,6 +1,7 @@
 """Checks that the status is true: what `Protected` has promised, and what a restore says that it has lost."""
 
 import math
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from functools import partial
@@ -218,7 +219,9 @@ class Predictions:
         self._promised = {}
         for claim in () if self.has_hidden_damage else self._current:
             promise = story.parts[self._shape.namespace_of(claim)]["prediction"]
-            since = _seconds(promise["since"], promise["source"] == "Replica")
+            # The message states the time of a claim on a missing node.
+            older = re.search(rf" {claim} \(([0-9T:-]+Z)\)", promise["message"])
+            since = _seconds(older[1] if older else promise["since"], promise["source"] == "Replica")
             self._promised[claim] = {number for number in self._present(claim) if story.writes[number].time < since}
         return True
 
