@@ -158,8 +158,11 @@ SAFEGUARDS = {
         "has not become ready",
         History(["crowd_standby 3", "lose_site"], Shape(cache="anywhere", cpus=2, nodes=1, schedule=DAILY)),
     ),
-    "further replicas make room for the database": (
-        {"cluster.data.applications.scheduling.crowding._replicas_to_give_up": lambda *_: []},
+    "replicas must not take the room of the database": (
+        {
+            "federation.applications.state.data.replicas_of": lambda _: [],
+            "cluster.data.applications.scheduling.crowding.pods_in_the_way": lambda *_: [],
+        },
         "has not become ready",
         History(
             ["crowd_standby 5", "wait 30", "lose_site"],

@@ -7,7 +7,7 @@ import orjson
 
 from cluster.api.pod_references import optional_names
 from cluster.data.applications.scheduling.expected_pods import expected_pods
-from cluster.machinery.objects import Object, annotations_of, labels_of, name_of
+from cluster.machinery.objects import Object, annotations_of, key_of, labels_of, name_of
 from federation.placement.dependencies import Reference, dependencies_of
 from federation.placement.volumes.patterns import claims_of, is_service_workload, matches
 from federation.placement.workloads import pod_template
@@ -19,6 +19,14 @@ def essential_pods(workload: Object) -> list[Object]:
     """Return each Pod that has claims of its own, or else one Pod. With fewer, the application does not run."""
     pods = expected_pods([workload], (), ()) if is_service_workload(workload) else []
     return pods if workload["spec"].get("volumeClaimTemplates") else pods[:1]
+
+
+def replicas_of(workload: Object) -> list[Object]:
+    """Return all Pods of a workload that runs more than its essential ones, or else none."""
+    pods = expected_pods([workload], (), ()) if is_service_workload(workload) else []
+    if len(pods) == len(essential_pods(workload)):
+        return []
+    return [{**pod, "metadata": pod["metadata"] | {"namespace": key_of(workload).namespace}} for pod in pods]
 
 
 def essential_objects(workload: Object) -> list[Reference]:

@@ -185,7 +185,7 @@ class _Part:
             decisions.key,
         )
         self._last_writes, self.continuation = LastWrites(decisions), Continuation(decisions, slots)
-        self._points, self._crowding = FromPoint(decisions), Crowding(decisions.key.namespace)
+        self._points, self._crowding = FromPoint(decisions), Crowding(decisions.key.namespace, self._neighbors)
         self.why_unfenced = self.why_target_unfenced = ""
         """What was known about the source and the target just before the switch."""
 
@@ -319,6 +319,10 @@ class _Part:
             *images,
         )
         return Outcome(Event.DONE, "; ".join(filter(None, parts)))
+
+    def _neighbors(self) -> set[str]:
+        status = self.context.operation.status
+        return self._data.namespaces_that_left(status.source, status.target)
 
     async def relieve_crowding(self) -> None:
         with contextlib.suppress(MemberError):  # the wait shows that the target has no client

@@ -4,6 +4,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from cluster.data.applications.scheduling.layout import Site, why_not_all_fit
 from cluster.machinery.objects import Key, Object
@@ -26,18 +27,28 @@ def _would_arrive(data: ApplicationData, key: Key, source: str, standby: str) ->
 
 
 def lack_of_room(
-    site: Site, arriving: Mapping[Key, Sequence[Object]], source: str, standby: str, pools: Sequence[Object] = ()
+    site: Site,
+    arriving: Mapping[Key, Sequence[Object]],
+    source: str,
+    standby: str,
+    pools: Sequence[Object] = (),
+    replicas: Sequence[Object] = (),
 ) -> Problem | None:
-    """Return why the standby's nodes could not run the Pods of all these applications together. Pure."""
+    """
+    Return why the standby's nodes could not run the essential Pods of all these applications together. Pure.
+
+    The `replicas` take their room first, because the scheduler may place them long before the Pod of a database.
+    """
     pods: dict[str, list[Object]] = defaultdict(list)
     for key, own in arriving.items():
         pods[key.namespace] += own
-    added = list(nodes_to_add(pools, site.nodes, [pod for own in arriving.values() for pod in own]))
-    if not (why := why_not_all_fit(replace(site, nodes=[*site.nodes, *added]), pods)):
+    added = list(nodes_to_add(pools, site.nodes, [*chain(*arriving.values()), *replicas]))
+    if not (why := why_not_all_fit(replace(site, nodes=[*site.nodes, *added]), pods, replicas)):
         return None
     who = (
         f"the {len(arriving)} applications that would arrive from {source}" if len(arriving) > 1 else "the application"
     )
+    who += " with all replicas" if replicas else ""
     if any(pool["headroom"] for pool in pools):
         why = f"standby {standby} has no room for {who}, even with its pools at their maximum: {why}"
         return Problem(Reason.CANNOT_SCHEDULE, f"{why}; raise a pool's maximum, or give it larger nodes")
@@ -57,7 +68,7 @@ async def check_room(
     # No other check covers a standby that can grow, and a failover may come to choose it.
     if own not in arriving:
         arriving = [own]
-    if len(arriving) == 1 and standby not in situation.growing:
+    if len(arriving) == 1 and standby not in situation.growing and not data.replicas(own, standby):
         room.pop(standby, None)
         return
     if own != arriving[0] and standby in room:
@@ -65,7 +76,8 @@ async def check_room(
     async with asyncio.timeout(READ_TIMEOUT):
         site = await members.site_reader(standby, cached=cached).read(members.client(standby, cached=cached))
     pods = {key: data.essential_pods(key, standby) for key in arriving}
-    problem = lack_of_room(site, pods, source, standby, data.pools_in(standby))
+    replicas = [pod for key in arriving for pod in data.replicas(key, standby)]
+    problem = lack_of_room(site, pods, source, standby, data.pools_in(standby), replicas)
     for key in arriving:
         results = data.checks_of(key).room
         is_changed, results[standby] = results.get(standby) != problem, problem

@@ -28,7 +28,7 @@ from federation.applications.decisions.planning import candidates_for, local_sec
 from federation.applications.decisions.refusals import refuses
 from federation.applications.decisions.situation import Known, Situation, status_for
 from federation.applications.fencing.caches import schedule_ref
-from federation.applications.inventory.expected import essential_objects, essential_pods, uses_application
+from federation.applications.inventory.expected import essential_objects, essential_pods, replicas_of, uses_application
 from federation.applications.inventory.images import images_of
 from federation.applications.inventory.source import has_no_claims, is_named
 from federation.applications.state.claim_owners import ownership_of
@@ -174,6 +174,22 @@ class ApplicationData(ApplicationStates):
         """Return the Pods without which the application would not run in a member, with that member's overrides."""
         pods = [pod for workload in self._built_in(schedule, cluster) for pod in essential_pods(workload)]
         return [*pods, *self.checks_of(schedule).needs.pods]
+
+    def replicas(self, schedule: Key, cluster: str) -> list[Object]:
+        """Return the Pods in a member of each workload that could do with fewer."""
+        return [pod for workload in self._built_in(schedule, cluster) for pod in replicas_of(workload)]
+
+    def namespaces_that_left(self, source: str, target: str) -> set[str]:
+        """Return the namespaces of the applications whose last operation has brought them from there to `target`."""
+
+        def has_left(key: Key) -> bool:
+            ref, state = schedule_ref(key), self.state_of(key)
+            if state is None or state.cluster != target or source == target:
+                return False
+            latest = self.operations.on(ref) or self.operations.ended_on(ref)[-1:]
+            return any((each.status.source, each.status.target) == (source, target) for each in latest)
+
+        return {part.namespace for key in filter(has_left, self.schedules()) for part in self.application_of(key)}
 
     def pod_specs(self, schedule: Key, cluster: str) -> list[Object]:
         """Return the spec of each built-in workload's Pods in a member."""

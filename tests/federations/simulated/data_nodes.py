@@ -100,11 +100,16 @@ class Nodes(StoreUser):
         for ingress in self._member.objects(INGRESSES) if address else ():
             self.change(INGRESSES, ingress, "status", loadBalancer={"ingress": [{"ip": address}]})
         pods = self._member.objects(PODS)
-        for pod in sorted(pods, key=_worst_order) if self._member.objects(PODS, "others") else pods:
+        for pod in sorted(pods, key=_worst_order) if self.is_crowded else pods:
             if not pod["spec"].get("nodeName") and not is_deleted(pod):
                 self._schedule(pod)
 
     # Nodes.
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether another tenant takes most of the room."""
+        return bool(self._member.objects(PODS, "others"))
 
     def add_node(self, name: str = "", **labels: str) -> None:
         """The default is the name of the site."""

@@ -7,8 +7,8 @@ import pytest
 
 from cluster.data.applications.claim_groups import WORKLOAD, claim_groups, without_layout
 from cluster.data.applications.scheduling.crowding import pods_in_the_way
-from cluster.data.applications.scheduling.layout import Site, Storage, find_layout, possible_nodes
-from cluster.machinery.objects import name_of
+from cluster.data.applications.scheduling.layout import Site, Storage, find_layout, possible_nodes, why_not_all_fit
+from cluster.machinery.objects import labels_of, name_of
 from tests.scheduling_objects import HOST, REQUIRED, ZONE, node, pod
 
 
@@ -173,13 +173,14 @@ def test_without_a_layout_the_copy_pods_of_a_shared_local_claim_follow_one_of_th
 
 
 def owned(each, kind="ReplicaSet"):
-    each["metadata"]["ownerReferences"] = [{"kind": kind, "name": "owner", "controller": True}]
+    each["metadata"]["ownerReferences"] = [{"kind": kind, "name": labels_of(each)["app"], "controller": True}]
     return each
 
 
-def in_the_way(nodes, *running, cpu="0"):
+def in_the_way(nodes, *running, cpu="0", neighbors=()):
     stuck = pod("db-0", "db", cpu=cpu) | {"status": {"conditions": [{"reason": "Unschedulable"}]}}
-    return list(map(name_of, pods_in_the_way(Site(nodes=nodes, pods=[stuck, *running]), "shop", {"db": ["a"]})))
+    site = Site(nodes=nodes, pods=[stuck, *running])
+    return list(map(name_of, pods_in_the_way(site, "shop", {"db": ["a"]}, neighbors)))
 
 
 def test_a_front_end_that_came_first_leaves_the_node_of_the_volume():
@@ -201,7 +202,7 @@ def test_no_pod_is_deleted_in_vain_or_for_good():
     assert in_the_way(TWO, web | {"metadata": web["metadata"] | {"namespace": "other"}}) == []
 
 
-def test_further_replicas_give_way_to_a_pod_that_has_no_replica():
+def test_one_further_replica_gives_way_to_a_pod_that_has_no_replica():
     def replicas(count, *claims):
         return [owned(pod(f"web-{number}", *claims, cpu="1", nodeName="a")) for number in range(count)]
 
@@ -209,13 +210,43 @@ def test_further_replicas_give_way_to_a_pod_that_has_no_replica():
         stuck["status"] = {"conditions": [{"reason": "Unschedulable"}]}
         return len(pods_in_the_way(Site(nodes=[node("a", cpu="4")], pods=[stuck, *running]), "shop", {"db": ["a"]}))
 
-    assert [given_up(pod("db-0", "db", cpu=cpu), *replicas(4, "files")) for cpu in "01234"] == [0, 1, 2, 3, 0]
-    assert given_up(pod("worker-0", "files", cpu="2"), *replicas(4, "files")) == 2
+    assert [given_up(pod("db-0", "db", cpu=cpu), *replicas(4, "files")) for cpu in "01234"] == [0, 1, 0, 0, 0]
+    assert given_up(pod("worker-0", "files", cpu="1"), *replicas(4, "files")) == 1
     assert given_up(pod("cache-0", cpu="1"), *replicas(4)) == 1
+    assert given_up(pod("db-0", "db", cpu="2"), *replicas(3)) == 0  # its replacement would take the free CPU
     assert given_up(owned(pod("web-4", cpu="1")), *replicas(4)) == 0
     assert given_up(owned(pod("report-0", cpu="1"), "Job"), *replicas(4)) == 0
     members = [owned(pod(f"queue-{number}", f"q{number}", cpu="2", nodeName="a"), "StatefulSet") for number in (0, 1)]
     assert given_up(pod("db-0", "db", cpu="1"), *members) == 0
+
+
+def test_a_replica_gives_way_if_its_claim_keeps_the_replacement_from_other_nodes():
+    assert in_the_way(TWO, *(owned(pod(f"web-{n}", "db", cpu="2", nodeName="a")) for n in (1, 2)), cpu="2") == ["web-1"]
+
+
+def test_the_pods_that_would_be_missed_least_give_way():
+    def running(name, namespace="shop", ready="True"):
+        each = owned(pod(name, cpu="1", nodeName="a"))
+        each["metadata"]["namespace"] = namespace
+        return each | {"status": {"conditions": [{"type": "Ready", "status": ready}]}}
+
+    pods = [running("mail-1"), running("web-1", "blog"), running("web-2", "blog", "False"), running("web-3")]
+    assert in_the_way(TWO, *pods, cpu="1", neighbors=["blog"]) == ["web-2"]
+    assert in_the_way(TWO[:1], *pods, cpu="1", neighbors=["blog"]) == ["web-2"]
+    assert in_the_way(TWO[:1], *pods, cpu="2", neighbors=["blog"]) == []
+    assert in_the_way(TWO, *pods, cpu="3", neighbors=["blog"]) == ["web-2", "web-1", "mail-1"]
+    assert in_the_way(TWO, *pods, cpu="1") == ["mail-1"]
+
+
+def test_replicas_that_start_first_take_the_room_that_the_scheduler_gives_them():
+    def why(count, *claims, db="3", **rules):
+        web = [pod(f"web-{number}", *claims, cpu="1", **rules) for number in range(count)]
+        return why_not_all_fit(Site(nodes=TWO), {"shop": web[:1], "blog": [pod("db-0", "db", cpu=db)]}, web)
+
+    assert why(2) == why(2, "files") == ""
+    assert "Pod db-0 cannot be scheduled" in why(4)  # they would fit one node, but the scheduler spreads them
+    assert why(4, "files") == why(4)
+    assert why(9, apart=["web"]) == ""  # all but two stay Pending
 
 
 def test_another_replica_counts_when_a_front_end_must_make_room():

@@ -9,36 +9,33 @@ moves it.
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from cluster.api.quota import is_terminal
 from cluster.api.resources import PODS
 from cluster.client.rest import ApiClient, delete_if_present
 from cluster.clock import monotonic
-from cluster.data.applications.scheduling.layout import Site, can_schedule, find_layout, possible_nodes
+from cluster.data.applications.scheduling.layout import Site, can_schedule, possible_nodes
 from cluster.data.applications.scheduling.placing import read_site, read_storage
 from cluster.data.applications.selection import list_all
 from cluster.data.applications.workloads import mounted_claims
 from cluster.data.errors import BackupError
 from cluster.data.kinds import CLAIMS, SESSION
-from cluster.machinery.objects import Object, controller_of, key_of, labels_of, name_of
+from cluster.machinery.objects import Object, controller_of, is_ready, key_of, labels_of, name_of
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
 
-_PAUSE_SECONDS, _LIMIT_SECONDS = 10.0, 5.0
+_PAUSE_SECONDS = 12.0
+"""Longer than the scheduler's backoff, during which a Pod would lose the room to a newer one every time."""
+_LIMIT_SECONDS = 5.0
 _REPLACING_KINDS = ("ReplicaSet", "ReplicationController", "StatefulSet")
 
 
-def _is_stuck(pod: Object) -> bool:
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    is_rejected = any(each.get("reason") == "Unschedulable" for each in conditions)
-    return is_rejected and not pod["spec"].get("nodeName") and _stays(pod)
-
-
 def _stays(pod: Object) -> bool:
-    return SESSION not in labels_of(pod) and not pod["metadata"].get("deletionTimestamp")
+    return SESSION not in labels_of(pod) and not pod["metadata"].get("deletionTimestamp") and not is_terminal(pod)
 
 
 def _owner_kind(pod: Object) -> str:
@@ -50,68 +47,61 @@ def _replica_of(pod: Object) -> str:
     kind = _owner_kind(pod)
     if kind not in _REPLACING_KINDS or (kind == "StatefulSet" and mounted_claims(pod)):
         return ""
-    return f"{kind}/{(controller_of(pod) or {})['name']}"
+    return f"{key_of(pod).namespace}/{kind}/{(controller_of(pod) or {})['name']}"
 
 
-def _is_movable(pod: Object) -> bool:
-    return _owner_kind(pod) in _REPLACING_KINDS and not mounted_claims(pod) and _stays(pod)
+def _placed_replicas(pods: Iterable[Object]) -> list[Object]:
+    return [pod for pod in pods if pod["spec"].get("nodeName") and _stays(pod) and _replica_of(pod)]
 
 
-def pods_in_the_way(site: Site, namespace: str, claim_nodes: Mapping[str, Sequence[str]]) -> list[Object]:
-    """
-    Return Pods of the namespace without which an unschedulable one would fit. Pure.
+def _kept_out(pods: Sequence[Object]) -> list[Object]:
+    """Return the unschedulable Pods for which no replica stands in. A Job's Pod without claims can wait."""
+    served = set(map(_replica_of, _placed_replicas(pods)))
+    return [
+        pod
+        for pod in pods
+        if any(each.get("reason") == "Unschedulable" for each in (pod.get("status") or {}).get("conditions") or ())
+        if _stays(pod) and not pod["spec"].get("nodeName") and _replica_of(pod) not in served
+        if mounted_claims(pod) or _owner_kind(pod) != "Job"
+    ]
 
-    Each of them fits another node, or has another replica that stays.
-    """
-    own = [pod for pod in site.pods if key_of(pod).namespace == namespace]
-    site = replace(site, pods=[pod for pod in site.pods if not pod["metadata"].get("deletionTimestamp")])
-    return _pods_to_move(site, namespace, own, claim_nodes) or _replicas_to_give_up(site, own, claim_nodes)
 
-
-def _pods_to_move(
-    site: Site, namespace: str, own: Sequence[Object], claim_nodes: Mapping[str, Sequence[str]]
+def pods_in_the_way(
+    site: Site, namespace: str, claim_nodes: Mapping[str, Sequence[str]], neighbors: Collection[str] = ()
 ) -> list[Object]:
-    """Return Pods that keep another one from the node of its volume."""
-
-    def fits(stuck: Object, moved: Sequence[Object]) -> bool:
-        rest = replace(site, pods=[pod for pod in site.pods if pod not in moved])
-        return not find_layout(rest, namespace, [stuck, *moved], claim_nodes).obstacle
-
-    for stuck in (pod for pod in own if _is_stuck(pod) and mounted_claims(pod) and not fits(pod, ())):
-        nodes = {node for claim in mounted_claims(stuck).values() for node in claim_nodes.get(claim, ())}
-        movable = [pod for pod in own if pod["spec"].get("nodeName") in nodes and _is_movable(pod)]
-        if moved := next((each for each in (*([pod] for pod in movable), movable) if fits(stuck, each)), None):
-            return moved
-    return []
-
-
-def _replicas_to_give_up(site: Site, own: Sequence[Object], claim_nodes: Mapping[str, Sequence[str]]) -> list[Object]:
     """
-    Return further replicas that take the room of a Pod for which no other one stands in.
+    Return Pods of the namespace or of its `neighbors` without which an unschedulable one would fit. Pure.
 
-    A standby only has to have room for one Pod of each Deployment, so the others must not keep a needed Pod out.
+    They have no claims and fit other nodes, or else it is a single replica whose replacement has to wait. Deleting
+    several of those would be in vain, because a pending replica takes the room of the one that ends first.
     """
-    placed = [pod for pod in own if pod["spec"].get("nodeName") and _stays(pod) and not is_terminal(pod)]
-    replicas = [pod for pod in placed if _replica_of(pod)]
+    pods = [pod for pod in site.pods if not pod["metadata"].get("deletionTimestamp")]
+    replicas = _placed_replicas(pod for pod in pods if key_of(pod).namespace in (namespace, *neighbors))
     counts = Counter(map(_replica_of, replicas))
+    replicas.sort(key=lambda pod: (counts[_replica_of(pod)] == 1, is_ready(pod), key_of(pod).namespace != namespace))
+
+    def is_spare(pod: Object) -> bool:
+        limits = claim_nodes if key_of(pod).namespace == namespace else {}
+        return counts[_replica_of(pod)] > 1 and not can_schedule(replace(site, pods=pods), [pod], limits)
 
     def fits(stuck: Object, deleted: Sequence[Object]) -> bool:
-        return can_schedule(replace(site, pods=[pod for pod in site.pods if pod not in deleted]), stuck, claim_nodes)
+        gone, moved = set(map(key_of, deleted)), () if len(deleted) == 1 and is_spare(deleted[0]) else deleted
+        rest = replace(site, pods=[pod for pod in pods if key_of(pod) not in gone])
+        return not any(map(mounted_claims, moved)) and can_schedule(rest, [stuck, *moved], claim_nodes)
 
-    def spare_on(node: str) -> Iterator[Object]:
-        left = counts.copy()
-        for pod in replicas:
-            if pod["spec"]["nodeName"] == node and left[_replica_of(pod)] > 1:
-                left[_replica_of(pod)] -= 1
-                yield pod
-
-    needed = (pod for pod in own if _is_stuck(pod) and _replica_of(pod) not in counts and _owner_kind(pod) != "Job")
-    for stuck in (pod for pod in needed if not fits(pod, ())):
-        for node in sorted({pod["spec"]["nodeName"] for pod in replicas}):
-            if (deleted := list(spare_on(node))) and fits(stuck, deleted):
-                for pod in list(deleted):
-                    if fits(stuck, fewer := [other for other in deleted if other is not pod]):
-                        deleted = fewer
+    for stuck in _kept_out([pod for pod in pods if key_of(pod).namespace == namespace]):
+        limits = (claim_nodes[claim] for claim in mounted_claims(stuck).values() if claim in claim_nodes)
+        nodes = set() if fits(stuck, ()) else {pod["spec"]["nodeName"] for pod in replicas}.intersection(*limits)
+        nearby = [pod for pod in replicas if pod["spec"]["nodeName"] in nodes]
+        by_node = (
+            [pod for pod in nearby if pod["spec"]["nodeName"] == node and not mounted_claims(pod)]
+            for node in sorted(nodes)
+        )
+        for deleted in chain(([pod] for pod in nearby), by_node):
+            if fits(stuck, deleted):
+                for pod in deleted[::-1]:  # those that would be missed most come last
+                    if fits(stuck, [other for other in deleted if other is not pod]):
+                        deleted.remove(pod)
                 return deleted
     return []
 
@@ -119,8 +109,9 @@ def _replicas_to_give_up(site: Site, own: Sequence[Object], claim_nodes: Mapping
 class Crowding:
     """Call `relieve` while waiting for the application to start."""
 
-    def __init__(self, namespace: str) -> None:
-        self._namespace, self._next = namespace, monotonic() + _PAUSE_SECONDS
+    def __init__(self, namespace: str, neighbors: Callable[[], Collection[str]] = tuple) -> None:
+        """`neighbors` returns the namespaces of other applications whose Pods may give way too."""
+        self._namespace, self._neighbors, self._next = namespace, neighbors, monotonic() + _PAUSE_SECONDS
 
     async def relieve(self, client: ApiClient) -> None:
         """Delete the Pods that are in the way, so that their workloads replace them. It only logs its errors."""
@@ -135,10 +126,11 @@ class Crowding:
 
     async def _make_room(self, client: ApiClient) -> None:
         namespace = self._namespace
-        if not any(map(_is_stuck, await list_all(client, PODS, namespace))):
+        if not _kept_out(await list_all(client, PODS, namespace)):
             return
         site, claims = await read_site(client), await list_all(client, CLAIMS, namespace)
         bound = {name_of(claim): claim for claim in claims if claim["spec"].get("volumeName")}
-        for pod in pods_in_the_way(site, namespace, possible_nodes(site, await read_storage(client), bound)):
+        claim_nodes = possible_nodes(site, await read_storage(client), bound)
+        for pod in pods_in_the_way(site, namespace, claim_nodes, self._neighbors()):
             log.info("deleting Pod %s, which takes the room that another Pod needs", key_of(pod))
             await delete_if_present(client, PODS, pod)

@@ -32,6 +32,11 @@ def expected_pods(workloads: Iterable[Object], pods: Iterable[Object], claims: C
     return sorted(expected, key=lambda pod: (not mounts_any(pod, claims), name_of(pod)))[:MAX_PODS]
 
 
+def one_of_each(pods: Iterable[Object]) -> list[Object]:
+    """Return the expected Pods without further replicas, which differ only in their names."""
+    return list({repr((labels_of(pod), pod["spec"])): pod for pod in pods}.values())
+
+
 def reduced(pod: Object) -> Object:
     return _reduced(pod, name_of(pod), mounted_claims(pod))
 

@@ -81,14 +81,19 @@ def find_layout(
     return _find(site, {namespace: pods}, claim_nodes, preferred or {})
 
 
-def why_not_all_fit(site: Site, pods: Mapping[str, Sequence[Object]]) -> str:
-    """Return why the Pods of these namespaces could not all be placed, wherever claims are. Raises BackupError."""
-    return _find(site, pods, {}, {}).obstacle
+def why_not_all_fit(site: Site, pods: Mapping[str, Sequence[Object]], first: Sequence[Object] = ()) -> str:
+    """
+    Return why the Pods of these namespaces could not all be placed, wherever claims are. Raises BackupError.
+
+    The Pods in `first` have namespaces. They take what room they find before the others, as the scheduler would
+    place them, and then stand in for those of `pods` with the same names.
+    """
+    return _find(site, pods, {}, {}, first).obstacle
 
 
-def can_schedule(site: Site, pod: Object, claim_nodes: Mapping[str, Sequence[str]]) -> bool:
-    """Return whether a pending Pod of the site fits a node while all other Pods stay where they are."""
-    pending = [_as_pending(pod, key_of(pod).namespace, 0)]
+def can_schedule(site: Site, pods: Sequence[Object], claim_nodes: Mapping[str, Sequence[str]]) -> bool:
+    """Return whether these Pods fit the nodes together, while those of the site stay where they are."""
+    pending = [_as_pending(pod, key_of(pod).namespace, number) for number, pod in enumerate(pods)]
     site = replace(site, pods=[each for each in site.pods if each["spec"].get("nodeName") and not is_terminal(each)])
     return not _Search(_state_of(site, pending), claim_nodes, {}).run(pending).obstacle
 
@@ -98,6 +103,7 @@ def _find(
     pods: Mapping[str, Sequence[Object]],
     claim_nodes: Mapping[str, Sequence[str]],
     preferred: Mapping[str, str],
+    first: Sequence[Object] = (),
 ) -> Layout:
     try:
         pending: list[PodInfo] = []
@@ -105,7 +111,10 @@ def _find(
             wanted = [_as_pending(pod, namespace, number) for number, pod in enumerate(own)]
             staying, missing = _without_duplicates(site, namespace, wanted)
             site, pending = replace(site, pods=staying), pending + missing
-        return _Search(_state_of(site, pending), claim_nodes, preferred).run(pending)
+        search = _Search(_state_of(site, pending), claim_nodes, preferred)
+        early = (_as_pending(pod, key_of(pod).namespace, -number) for number, pod in enumerate(first, 1))
+        placed = {pod.key for pod in early if search.schedule(pod)}
+        return search.run([pod for pod in pending if pod.key not in placed])
     except (AttributeError, LookupError, TypeError, ValueError) as error:  # no API server has checked a stored record
         raise BackupError(f"the recorded Pods of the application are invalid: {error!r}") from error
 
@@ -221,6 +230,12 @@ class _Search:
         self._checks = 0
         self._dead_end: tuple[int, str] | None = None
         """The one with the fewest Pods left: their number, and the reason."""
+
+    def schedule(self, pod: PodInfo) -> bool:
+        """Place a Pod for good on the scheduler's choice of node, and return whether there is one."""
+        if node := self._best_node(pod):
+            self._state.assume(pod, node)
+        return bool(node)
 
     def run(self, pods: Sequence[PodInfo]) -> Layout:
         remaining = sorted(pods, key=self._urgency)

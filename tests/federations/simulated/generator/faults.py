@@ -151,7 +151,7 @@ async def full_disk(world: World, seconds: str) -> None:
 async def crowd_standby(world: World, free: str) -> None:
     """Another tenant leaves only this many CPUs on each node of the standby."""
     nodes, pods = (site := world.site("standby")).nodes, []
-    if site.member.objects(PODS, "others"):
+    if nodes.is_crowded:
         return
     container = {"name": "other", "image": "other", "resources": {"requests": {"cpu": str(32 - int(free))}}}
     nodes.create(NAMESPACES, {"name": "others"})

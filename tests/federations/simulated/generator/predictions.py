@@ -6,7 +6,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from cluster.api.resources import PODS
 from cluster.clock import unix_time
 from cluster.machinery.objects import Object
 from federation.applications.status.liveness import LEASE_SECONDS
@@ -118,7 +117,7 @@ class Predictions:
         if not (self._owner.has_api and all(each.has_power for each in self._owner.machines.values())):
             pods = {name: 1 if shape.is_probed else pods[name] for name in shape.needed()}
             pods |= {NAME: 2} if shape.is_quorum else {}
-        if "web" in pods and self._owner.member.objects(PODS, "others"):
+        if "web" in pods and self._owner.nodes.is_crowded:
             pods["web"] = 1
         return Counter({name: max(1, count - self._pending[name]) for name, count in pods.items()})
 

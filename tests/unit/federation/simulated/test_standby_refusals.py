@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from cluster.api.resources import DEPLOYMENTS, SERVICES, Resource
+from cluster.api.resources import DEPLOYMENTS, PODS, SERVICES, Resource
 from cluster.data.applications.carrying.table import LOCAL
 from cluster.data.kinds import DEFINITIONS
-from cluster.machinery.objects import copy_object
+from cluster.machinery.objects import copy_object, is_ready, labels_of
 from federation.applications.command.options import Options
 from federation.applications.dry_runs.prerequisites import copy_prerequisites
 from federation.applications.members.access import ADMISSION_KINDS
@@ -140,16 +140,16 @@ async def test_workload_in_conflict_is_not_protected_and_is_neither_moved_nor_re
     await app.keeps_running(app.east, 2)
 
 
-def with_20_cpus(kind, manifest):
-    manifest["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "20"}}
+def with_cpus(cpus, kind, manifest):
+    manifest["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": str(cpus)}}
     return kind, manifest
 
 
-@protected_scenario(with_20_cpus(*manifests.stateful_set(NAME)), nodes=2, drills=False)
+@protected_scenario(with_cpus(20, *manifests.stateful_set(NAME)), nodes=2, drills=False)
 async def test_applications_that_fit_into_their_standby_only_one_at_a_time_are_at_risk_and_still_fail_over(app, first):
     [spare] = set(app.west.machines) - {app.west.node_of(next(iter(app.west.claims())))}
     app.west.nodes.cordon(spare)  # a node has 32 CPUs
-    await install_in(app.history, FRONT, [with_20_cpus(*manifests.deployment("web"))])
+    await install_in(app.history, FRONT, [with_cpus(20, *manifests.deployment("web"))])
     await asyncio.sleep(15)
 
     with pytest.raises(FederateError, match="west has no room for the 2 applications that would arrive from east"):
@@ -164,3 +164,23 @@ async def test_applications_that_fit_into_their_standby_only_one_at_a_time_are_a
     await hold_with(app, "CannotSchedule")
     await app.east.change(power=False)
     await app.until(lambda status: status["cluster"] == "west", 60)
+
+
+@protected_scenario(with_cpus(20, *manifests.stateful_set(NAME)), nodes=2, drills=False)
+async def test_the_replicas_of_one_application_do_not_keep_another_from_the_standby(app, first):
+    node = app.west.node_of(next(iter(app.west.claims())))
+    [spare] = set(app.west.machines) - {node}
+    app.west.nodes.cordon(spare)
+    await install_in(app.history, FRONT, [with_cpus(12, *manifests.deployment("web", 2))])
+    await asyncio.sleep(15)
+
+    with pytest.raises(FederateError, match="2 applications that would arrive from east with all replicas"):
+        await (await protector(app.history, [])).protect(Options(namespace=FRONT, bucket=BUCKET, drills=False), 120)
+
+    # The front end takes the node after the database's failover has checked it.
+    await hold_with(app, "CannotSchedule")
+    await app.east.change(power=False)
+    await app.until(lambda status: status["cluster"] == "west", 60)
+    await asyncio.sleep(60)
+    pods = [pod for pod in app.west.member.objects(PODS) if labels_of(pod).get("app") in (NAME, "web")]
+    assert sorted(labels_of(pod)["app"] for pod in pods if is_ready(pod)) == sorted([NAME, "web"])
