@@ -144,9 +144,9 @@ HISTORIES = {
         ["crowd_standby 3", "wait 39", "lose_site"],
         Shape(has_operator=True, web="anywhere", files="1Gi", shares_files=True, cpus=2, deployed="after"),
     ),
-    "a restore places the volumes although not all replicas fit": History(
+    "a restore places the volumes although not all replicas and Jobs fit": History(
         ["crowd_standby 5", "wait 40", "lose_site"],
-        Shape(cache="apart", web="near", files="1Gi", shares_files=True, cpus=2, nodes=3),
+        Shape(cache="apart", web="near", files="1Gi", shares_files=True, has_cron_job=True, cpus=2, nodes=3),
     ),
     "the override of a database with followers is deleted before the database": History(
         ["undo_deletion application 70", "wait 21", "go_back 70 data-db-0", "wait 36", "lose_node cache"],

@@ -32,9 +32,10 @@ def expected_pods(workloads: Iterable[Object], pods: Iterable[Object], claims: C
     return sorted(expected, key=lambda pod: (not mounts_any(pod, claims), name_of(pod)))[:MAX_PODS]
 
 
-def one_of_each(pods: Iterable[Object]) -> list[Object]:
-    """Return the expected Pods without further replicas, which differ only in their names."""
-    return list({repr((labels_of(pod), pod["spec"])): pod for pod in pods}.values())
+def needed_pods(pods: Iterable[Object]) -> list[Object]:
+    """Return the expected Pods without those of Jobs, and without further replicas, which differ only in name."""
+    lasting = (pod for pod in pods if pod["spec"].get("restartPolicy") != "Never")
+    return list({repr((labels_of(pod), pod["spec"])): pod for pod in lasting}.values())
 
 
 def reduced(pod: Object) -> Object:
@@ -54,7 +55,10 @@ def _is_bare(pod: Object) -> bool:
 def _replicas(workload: Object, claims: Collection[str]) -> Iterator[Object]:
     template, name, spec = pod_of(workload) or {}, name_of(workload), workload["spec"]
     if workload["kind"] in ("Job", "CronJob", "DaemonSet"):
-        yield from [_reduced(template, name, mounted_claims(template))] if mounts_any(template, claims) else ()
+        if mounts_any(template, claims):
+            pod = _reduced(template, name, mounted_claims(template))
+            pod["spec"] |= {} if workload["kind"] == "DaemonSet" else {"restartPolicy": "Never"}
+            yield pod
         return
     start = (spec.get("ordinals") or {}).get("start", 0)
     for ordinal in range(start, start + min(wanted_replicas(workload), MAX_PODS)):

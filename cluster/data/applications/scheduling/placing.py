@@ -9,7 +9,7 @@ from cluster.api.storage.claims import class_of_claim, is_shared
 from cluster.api.storage.classes import BUILT_IN_CLASSES
 from cluster.client.rest import ApiClient
 from cluster.data.applications.claim_groups import ClaimGroup, on_node, without_layout
-from cluster.data.applications.scheduling.expected_pods import mounts_any, one_of_each
+from cluster.data.applications.scheduling.expected_pods import mounts_any, needed_pods
 from cluster.data.applications.scheduling.layout import Site, Storage, find_layout, possible_nodes
 from cluster.data.applications.selection import list_all
 from cluster.data.kinds import CLAIMS
@@ -57,9 +57,9 @@ async def placed_groups(
     layout = find_layout(site, namespace, pods, possible)
     if layout.obstacle and await can_add_nodes(client):
         return without_layout(groups, pods, possible, bound)
-    # The backup of a namespace can have workloads that will not run in this cluster, and more replicas than fit.
+    # The backup of a namespace can have workloads that will not run in this cluster, and more Pods than fit.
     users = [pod for pod in pods if mounts_any(pod, names)]
-    for fewer in (one_of_each(pods), users, one_of_each(users)):
+    for fewer in (needed_pods(pods), users, needed_pods(users)):
         if layout.obstacle:
             layout = find_layout(site, namespace, fewer, possible)
     if layout.obstacle:

@@ -115,7 +115,8 @@ class Predictions:
         """
         shape, pods = self._shape, self._shape.pods()
         if not (self._owner.has_api and all(each.has_power for each in self._owner.machines.values())):
-            pods = {name: 1 if shape.is_probed else pods[name] for name in shape.needed()}
+            needed = shape.paths().values() or shape.needed()  # an Ingress answers without the other workloads
+            pods = {name: 1 if shape.is_probed else pods[name] for name in needed}
             pods |= {NAME: 2} if shape.is_quorum else {}
         if "web" in pods and self._owner.nodes.is_crowded:
             pods["web"] = 1
