@@ -148,6 +148,9 @@ HISTORIES = {
         ["crowd_standby 5", "wait 40", "lose_site"],
         Shape(cache="apart", web="near", files="1Gi", shares_files=True, has_cron_job=True, cpus=2, nodes=3),
     ),
+    "a failover brings the claim that a scale-down has left": History(
+        ["scale keep", "wait 60", "lose_site"], Shape(replicas=2, schedule="@every 15s")
+    ),
     "the override of a database with followers is deleted before the database": History(
         ["undo_deletion application 70", "wait 21", "go_back 70 data-db-0", "wait 36", "lose_node cache"],
         Shape(

@@ -583,11 +583,16 @@ async def _read(client: ApiClient, request: BackupRequest, report: Report) -> tu
     )
     application, pods = await _with_inventory(client, application)
     left_out = {request.repository.claim}
+    # A scale-down marks claims as retained too, although their replicas may return. A dead node must not fail the rest.
+    away = [
+        each for each in filter(is_retained, application.claims) if is_scaled_away(name_of(each), application.objects)
+    ]
+    idle = set(map(name_of, away)).difference(await claims_on_dead_nodes(client, away))
     for claim in application.claims:
         name = name_of(claim)
         # After a move, the schedule can begin before the workload has taken its claim into use.
         was_moved = any(copied == WHOLE for _, copied in contents_of(claim).ancestors[:1])
-        is_named = name in request.claims and bool(request.final or was_moved)
+        is_named = name in request.claims and bool(request.final or was_moved or name in idle)
         if request.final and not request.claims and not is_scaled_away(name, application.objects):
             # A stop marks a StatefulSet's claims as retained, and the schedule of an operator may name no claim.
             is_named = any(replica_claims(obj, [name]) for obj in application.objects)

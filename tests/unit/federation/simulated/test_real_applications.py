@@ -107,6 +107,21 @@ async def test_a_switchover_after_a_scale_down_loses_nothing(app, before):
     assert (status["lastRestore"]["lossless"], lacks(app.west, written)) == (True, 0)
 
 
+@long_run
+@application(stateful_set(NAME, 2, apart=[NAME]))
+async def test_backups_have_the_claim_that_a_scale_down_has_left_unless_its_node_is_dead(app, before):
+    async def saved():
+        await asyncio.sleep(150)
+        await app.protected()
+        return sorted(app.east.member.get(SCHEDULES, NAME, NAMESPACE)["status"]["lastBackup"]["claims"])
+
+    await scale(app, 1)
+    assert await saved() == ["data-db-0", "data-db-1"]
+
+    await app.east.change_node(app.east.node_of("data-db-1"), power=False)
+    assert await saved() == ["data-db-0"]
+
+
 @application(DATABASE, warmStandby={}, fencing=True)
 async def test_a_dead_node_causes_a_failover_to_a_fresh_copy(app, before):
     await back_up_rarely(app, 20)
