@@ -77,7 +77,7 @@ def _lost_template(comparison: Comparison, cluster: str) -> Object:
             originals.put(template, location, originals.at(originals.expanded(plain, original.documents), location))
     template = comparable(originals.collapsed(template, original.documents))
     if "initialReplicas" in comparison.entries[cluster]:
-        counts = [{"replicas": entry.get("initialReplicas") or 0} for entry in comparison.running.values()]
+        counts = [{"replicas": entry.get("initialReplicas") or 0} for entry in comparison.parts]
         return shares.with_totals(template, comparison.paths, counts)
     return template
 
@@ -112,7 +112,7 @@ def with_carried_annotations(comparison: Comparison, template: Object) -> Object
 def with_totals(comparison: Comparison, template: Object) -> tuple[Object, list[Path]]:
     """Return the template with the sums of the shares, and the paths of those that are uncertain."""
     counted, kind = shares.counted_paths(template, comparison.paths), comparison.ref[:2]
-    entries = comparison.running.values()
+    entries = comparison.parts
     if not comparison.is_summed:  # copies by earlier releases do not say whether a quota was divided
         is_unsure = kind == QUOTA and comparison.template is None and not carried_annotations(template)
         return template, [shares.HARD] if is_unsure and len(entries) > 1 else []
@@ -140,7 +140,7 @@ def _lacks_pods(deployment: Object) -> bool:
 
 
 def with_limits(comparison: Comparison, template: Object) -> tuple[Object, list[Path]]:
-    if len(comparison.entries) < 2 or not limits.limit_paths(template):
+    if len(comparison.entries) < 2 or comparison.follows_data or not limits.limit_paths(template):
         return template, []
     copies = {name: original.obj for name, original in comparison.originals.items()}
     overridden = [

@@ -79,6 +79,24 @@ class Comparison:
         return {name: entry for name, entry in self.entries.items() if name not in self.evicting}
 
     @cached_property
+    def parts(self) -> list[Object]:
+        """
+        The running entries whose counts add up to the template's.
+
+        Each copy of a workload that follows data is the whole workload. After a failover that the store has forgotten,
+        the old site has one too.
+        """
+        entries = list(self.running.values())
+        if not self.follows_data or not entries:
+            return entries
+        running = [entry for entry in entries if entry.get("replicas") != 0]
+        return [max(running or entries, key=lambda entry: (entry["name"] in self.copies, entry.get("replicas", 0)))]
+
+    @property
+    def follows_data(self) -> bool:
+        return bool(self.policy.failover.backup_schedule)
+
+    @cached_property
     def evicting(self) -> list[str]:
         """The members whose copies wait for their replacements, as in the store. Their replicas count only once."""
         spec = self.placement["spec"] if self.placement is not None and self.recorded else {}

@@ -136,6 +136,10 @@ class Predictions:
         for write in () if story.is_recovering else story.new_writes:
             if write.site == story.previous_owner and write.claim not in self.given_up:
                 self._current[write.claim].add(write.number)
+        # The store may have been restored before the status could tell of a failover.
+        if not story.status["lastRestore"] and f"{story.previous_owner} may have writes" in story.status["message"]:
+            for claim, numbers in self._current.items():
+                numbers -= {write.number for write in self._lost(claim) if write.site == story.previous_owner}
         for promotion in story.new_promotions:
             if promotion.site == story.owner == story.previous_owner:
                 self._check_promotion(promotion)

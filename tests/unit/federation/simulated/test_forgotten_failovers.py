@@ -6,9 +6,10 @@ from federation.api.resources import CLUSTERS
 from federation.membership.ownership.mark import RESTORED, sequence_of, set_sequences
 from federation.recovery.run import adopt
 from federation.recovery.survey import survey
+from tests.fakes.member.controllers import STATEFUL_SETS
 from tests.federations.simulated import data_applications as manifests
 from tests.federations.simulated.data_scenarios import assert_one_writer, protected_scenario, scenario, seconds_until
-from tests.federations.simulated.data_sites import NAME
+from tests.federations.simulated.data_sites import NAME, NAMESPACE
 
 DATABASE = manifests.stateful_set(NAME)
 
@@ -51,6 +52,20 @@ async def test_the_lost_site_returns_before_the_federation_which_cannot_reach_th
     assert await seconds_until(lambda: app.west.has_database) <= 15, "the new site still has its seal"
     await app.keeps_running(app.west, 20)
     await recover(app)
+
+
+@protected_scenario(DATABASE, drills=False)
+async def test_adopting_while_the_old_site_is_lost_does_not_add_its_replicas(app, before):
+    await app.history.stack.back_up()
+    await app.east.change(power=False)
+    await app.runs_in(app.west, before)
+    await go_back(app)
+    await asyncio.sleep(8)
+
+    await adopt(app.api, await survey(app.api, {"west": app.history.commands.members["west"]}))
+
+    assert (await app.api.get(STATEFUL_SETS, NAME, namespace=NAMESPACE))["spec"]["replicas"] == 1
+    await app.keeps_running(app.west, 20)
 
 
 @protected_scenario(DATABASE, drills=False)
